@@ -31,7 +31,7 @@ KEPT_ENTRIES = 2  # that the sum never evicts; a query needs its schema and that
 _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
 # A syntax node, its closures, and its description for the planner. From Python 3.14 on, each
 # closure has a second function for its annotations.
-_BYTES_PER_TOKEN = 1000 if sys.version_info < (3, 14) else 1400
+_BYTES_PER_TOKEN = 1060 if sys.version_info < (3, 14) else 1460
 _WORD_CHARS = (string.ascii_letters + string.digits + "_").encode()
 
 

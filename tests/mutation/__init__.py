@@ -13,6 +13,7 @@ from mutation.backups import MUTATIONS as BACKUPS
 from mutation.batches import MUTATIONS as BATCHES
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
+from mutation.executor import MUTATIONS as EXECUTOR
 from mutation.fencing import MUTATIONS as FENCING
 from mutation.live import MUTATIONS as LIVE
 from mutation.loads import MUTATIONS as LOADS
@@ -43,6 +44,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *AUTHORIZATION,
     *PASSWORDS,
     *PLANNER,
+    *EXECUTOR,
     *AGGREGATES,
     *PREPARED,
     *LIVE,

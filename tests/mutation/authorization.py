@@ -82,16 +82,16 @@ MUTATIONS = (
     ),
     Mutation(
         name="block scan skips the read predicates",
-        file="fql/executor/blocks.py",
-        old="            places = as_predicate(rt, self._readable, rt, field, places)\n",
-        new="            pass\n",
-        test="tests/unit/faunadb/fql/test_block_scans.py"
+        file="fql/executor/batches/filters.py",
+        old="        return readable(rt, column, self._scan, self.memo)\n",
+        new="        return [True] * column.size\n",
+        test="tests/unit/faunadb/fql/test_batches.py"
         "::test_read_predicates_are_evaluated_in_blocks[I.all().count()]",
     ),
     Mutation(
         name="scanned fields are not migrated",
         file="store/rows.py",
-        old="            if not migrated_before_us or ",
+        old="            if not before_us or ",
         new="            if True or ",
         test=SCANS,
     ),

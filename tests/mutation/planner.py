@@ -46,7 +46,7 @@ MUTATIONS = (
     Mutation(
         name="documents that a block looks up are missing from the read set",
         file="store/row_blocks.py",
-        old="        self._buffer.record_point_reads(version_keys)\n",
+        old="        self._record(map(prefix_of, map(key_of, rows)))\n",
         new="",
         test=CONFLICTS,
     ),

@@ -45,6 +45,8 @@ export interface Plan {
   documents?: number;
   /** Why the read was planned with its values. It is absent for a prepared plan. */
   unprepared?: string;
+  /** Why a part of the query did not run in batches, if `operation` is "by row". */
+  reason?: string;
 }
 
 export interface Stats {

@@ -60,6 +60,9 @@ def _to_ext(value: Any) -> Any:
 def _from_ext(code: int, data: memoryview) -> Any:
     try:
         match code:
+            case 4:
+                coll, doc_id = _REF.unpack(data)
+                return Ref(coll, doc_id)
             case 1:
                 seconds, nanos = _TIME.unpack(data)
                 return Time(seconds * _NANOS + nanos)
@@ -67,8 +70,6 @@ def _from_ext(code: int, data: memoryview) -> Any:
                 return Date(_DATE.unpack(data)[0])
             case 3 if len(data) == 16:
                 return Uuid(bytes(data))
-            case 4:
-                return Ref(*_REF.unpack(data))
             case 5 if not data:
                 return TransactionTime()
     except struct.error as error:

@@ -450,6 +450,10 @@ class Document(msgspec.Struct, frozen=True, gc=False):
         return self.ts if self.original_ts is None else self.original_ts
 
 
+# The terms of one lookup in an index, and its lower and upper bound in index order.
+LookupRange = tuple[tuple[Value, ...], "Bound | None", "Bound | None"]
+
+
 class IndexEntry(msgspec.Struct, frozen=True):
     """One index entry: the covered values and the document that they belong to.
 

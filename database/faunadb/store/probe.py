@@ -5,7 +5,6 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import chain
 
 from msgspec.structs import replace
 
@@ -17,14 +16,15 @@ from faunadb.store.keyspace.key_encoding import in_code_units, order_keys, strin
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ranges import in_order, index_range, resolved_bound
 from faunadb.store.meter import Meter
-from faunadb.store.rows import IndexRows
+from faunadb.store.rows import ChainedRows, IndexRows
 
 
 class IndexProbe:
     """One index that is complete in the snapshot of `scan`.
 
     `scan(start, end, reverse=False)` yields the live versions in a key range, and `first` returns
-    the first of them or None. `charge` is called for each entry that is sorted in memory.
+    the first of them or None. `entries` is `ReadView._entries` for that snapshot. `charge` is
+    called for each entry that is sorted in memory.
     """
 
     def __init__(
@@ -34,7 +34,10 @@ class IndexProbe:
         scan: Callable[..., Iterator[Pair]],
         first: Callable[[bytes, bytes], Pair | None],
         charge: Callable[[], None],
+        *,
+        entries: Callable[..., IndexRows],
     ) -> None:
+        self._entries = entries
         self._first = first
         self._context = context
         self._index = index
@@ -86,15 +89,22 @@ class IndexProbe:
             strings = max(start, first), min(end, last), True
             parts = [(start, min(end, first), False), strings, (max(start, last), end, False)]
 
-        def read(part: tuple[bytes, bytes, bool]) -> Iterator[Pair]:
+        def read(part: tuple[bytes, bytes, bool]) -> IndexRows:
             start, end, is_copy = part
             prefix = keys.copy_prefix if is_copy else bytes
-            pairs = self._scan(prefix(start), prefix(end), reverse=reverse)
+            head_bytes = len(prefix(head))
             position = partial(self._position, is_copy=is_copy)
-            return in_order(pairs, bounds, position, len(prefix(head)), reverse=reverse)
+            ordered = partial(
+                in_order,
+                bounds=bounds,
+                full_position=position,
+                head_bytes=head_bytes,
+                reverse=reverse,
+            )
+            return self._entries(prefix(start), prefix(end), head_bytes, ordered, reverse=reverse)
 
         parts = [part for part in (parts[::-1] if reverse else parts) if part[0] < part[1]]
-        return IndexRows(chain.from_iterable(map(read, parts)))
+        return read(parts[0]) if len(parts) == 1 else ChainedRows(map(read, parts))
 
     def sort_key(self, values: Sequence[Value], document_id: int) -> bytes:
         now = Time.from_micros(self._context.now_us)

@@ -4,7 +4,7 @@ A read sees the snapshot with the query's own writes on top. A historical read (
 stored versions. Every read passes through a `Buffer`, which records it in the read set.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from types import NoneType
 
@@ -14,6 +14,7 @@ from faunadb.model.schema import (
     Document,
     IndexDefinition,
     IndexEntry,
+    LookupRange,
     Schema,
     are_all_null,
 )
@@ -26,6 +27,7 @@ from faunadb.store.indexes.history import historical_entries, history_unavailabl
 from faunadb.store.indexes.text_search import TextSearch
 from faunadb.store.indexes.totals import decode_total
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import Block, take_block
 from faunadb.store.keyspace.mvcc import COMPRESSED, Pair
 from faunadb.store.keyspace.ranges import (
     UNTRUNCATED_BYTES_MAX,
@@ -36,11 +38,14 @@ from faunadb.store.keyspace.ranges import (
 )
 from faunadb.store.meter import meter_of
 from faunadb.store.probe import IndexProbe, full_position
+from faunadb.store.row_blocks import DocumentLookup, EntryBlock
 from faunadb.store.rows import DocumentRows, EntrySpan, IndexRows
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.effects import ReadSet
 
+LOOKUPS_BYTES_MAX = 256 * 1024  # Of the covered values that one call of `lookups` returns.
 ComputeFactory = Callable[[Schema], Compute]
+Ordered = Callable[[Iterable[Pair]], Iterator[Pair]]  # It sorts the entries with truncated keys.
 _TYPES_WITH_PENDING_TIMES = frozenset({TransactionTime, dict, list})
 
 
@@ -91,6 +96,13 @@ class ReadView:
         self.bytes_read += len(raw) if raw[0] < COMPRESSED else mvcc.uncompressed_bytes(raw)
         return self._decoded.document(found, self.schema.collections.get(coll))
 
+    def documents(self, coll: int, *, at: int | None) -> DocumentLookup:
+        """Return a reader of many documents of a user collection by their IDs."""
+        past = None if at is None else self._historical_ts(at, coll)
+        is_recorded = past is None or past > self._complete_through_us
+        definition = self.schema.collections[coll]
+        return DocumentLookup(self._buffer, definition, self, past, is_recorded=is_recorded)
+
     def is_empty(self, coll: int) -> bool:
         """Return True if the collection has no stored version, not even a deleted or old one."""
         start = keys.collection_prefix(self.schema.scope, coll)
@@ -123,8 +135,8 @@ class ReadView:
         start, end = collection_range(self.schema.scope, coll, lower, upper)
         past = self._historical_ts(at, coll)
         pairs = self._live(start, end, reverse=reverse, past=past)
-        span = None if reverse else (self._buffer, start, end, past)
-        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter, span)
+        blocks = partial(self._buffer.live_blocks, start, end, past, reverse=reverse)
+        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter, blocks)
 
     def scan_index(
         self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None = None
@@ -167,14 +179,7 @@ class ReadView:
         past = None if at is None else self._historical_ts(at, coll)
         if past is None and self.snapshot_ts < index.since_us:
             past = self.snapshot_ts  # The view of an event has a later schema than its snapshot.
-        entries = self._live(bounds.start, bounds.end, reverse=reverse, past=past)
-        if past is not None and past < index.since_us:
-            context = self._index_context(self.schema.collections[coll], past)
-            computed = historical_entries(
-                self._buffer.reader, context, index, bounds.start, bounds.end
-            )
-            entries = reversed(computed) if reverse else iter(computed)
-        ordered: Callable[[Iterator[Pair]], Iterator[Pair]] = iter
+        ordered: Ordered = iter
         if index.values:  # Otherwise no key is truncated.
             position = partial(full_position, index, self._buffer.ts, self._meter, charge)
             ordered = partial(
@@ -184,14 +189,77 @@ class ReadView:
                 head_bytes=len(head),
                 reverse=reverse,
             )
-        pairs = ordered(map(self._counted, entries))
-        if reverse or past is not None:
-            return IndexRows(pairs)
-        span = EntrySpan(
-            self._buffer, bounds.start, bounds.end, len(head) + UNTRUNCATED_BYTES_MAX, self,
-            lambda start: ordered(map(self._counted, self._buffer.live_pairs(start, bounds.end))),
-        )  # fmt: skip
-        return IndexRows(pairs, span)
+        if past is None or past >= index.since_us:
+            return self._entries(
+                past, bounds.start, bounds.end, len(head), ordered, reverse=reverse
+            )
+        self._record_historical_read(past, bounds.start, bounds.end)
+        context = self._index_context(self.schema.collections[coll], past)
+        computed = historical_entries(self._buffer.reader, context, index, bounds.start, bounds.end)
+        return IndexRows(ordered(map(self._counted, reversed(computed) if reverse else computed)))
+
+    def _entries(
+        self,
+        past: int | None,
+        start: bytes,
+        end: bytes,
+        head_bytes: int,
+        ordered: Ordered,
+        *,
+        reverse: bool,
+    ) -> IndexRows:
+        """Return the stored entries in [start, end). Their keys share the first `head_bytes`."""
+
+        def read(low: bytes, high: bytes) -> Iterator[Pair]:
+            return ordered(map(self._counted, self._live(low, high, reverse=reverse, past=past)))
+
+        key_bytes_max = head_bytes + UNTRUNCATED_BYTES_MAX
+        span = EntrySpan(self._buffer, start, end, past, key_bytes_max, self, read, reverse)
+        return IndexRows(read(start, end), span)
+
+    def lookups(
+        self,
+        index: IndexDefinition,
+        coll: int,
+        lookups: Sequence[LookupRange],
+        count: int,
+        *,
+        reverse: bool,
+        at: int | None,
+        is_whole: bool,
+    ) -> tuple[EntryBlock, list[int]] | None:
+        """Read the first `count` entries of each lookup. See `View.lookups`."""
+        check_collation(index)
+        past = None if at is None else self._historical_ts(at, coll)
+        kinds = {type(term) for terms, _, _ in lookups for term in terms}
+        is_complete = (self.snapshot_ts if past is None else past) >= index.since_us
+        if not is_complete or NoneType in kinds or not _TYPES_WITH_PENDING_TIMES.isdisjoint(kinds):
+            return None
+        found = Block([], [])
+        sizes = []
+        size_bytes = 0
+        for terms, lower, upper in lookups:
+            head = keys.terms_prefix(self.schema.scope, index.id, terms)
+            if lower or upper:
+                bounds = index_range(head, index, lower, upper)
+                start, end = bounds.start, bounds.end
+            else:
+                start, end = keys.terms_range(head)
+            if count == 1 and past is None and not reverse:
+                pairs: Iterator[Pair] = filter(None, (self._buffer.first_live(start, end),))
+            else:
+                pairs = self._live(start, end, reverse=reverse, past=past)
+            block = take_block(pairs, count, LOOKUPS_BYTES_MAX - size_bytes)
+            if (size_bytes := size_bytes + sum(map(len, block.raws))) > LOOKUPS_BYTES_MAX:
+                return None
+            found.keys.extend(block.keys)
+            found.raws.extend(block.raws)
+            sizes.append(len(block.keys))
+            if is_whole and sizes[-2:] == [count, count]:
+                break
+        if max(map(len, found.keys), default=0) > len(head) + UNTRUNCATED_BYTES_MAX:
+            return None
+        return EntryBlock(found, None, self, self._meter), sizes
 
     def totals(
         self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None
@@ -218,7 +286,7 @@ class ReadView:
             return pair and self._counted(pair)
 
         context = self._index_context(self.schema.collections[coll], past)
-        return IndexProbe(context, index, scan, first, charge)
+        return IndexProbe(context, index, scan, first, charge, entries=partial(self._entries, past))
 
     def search(
         self,
@@ -240,7 +308,8 @@ class ReadView:
             return map(self._counted, self._live(start, end, reverse=False, past=past))
 
         def count(start: bytes, end: bytes, limit: int) -> int:
-            found = self._buffer.first_keys(start, end, past, limit, is_recorded=records_counts)
+            block = self._buffer.first_pairs(start, end, past, limit, is_recorded=records_counts)
+            found = block.keys
             self.bytes_read += sum(map(len, found)) - keys.SUFFIX_BYTES * len(found)
             return len(found)
 

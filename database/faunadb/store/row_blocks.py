@@ -7,17 +7,18 @@ that the query has read.
 """
 
 import struct
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from functools import partial
-from itertools import islice, repeat
-from operator import add, itemgetter
-from typing import Any, Protocol
+from itertools import compress, filterfalse, islice, repeat
+from operator import add, attrgetter, itemgetter
+from typing import Any, Protocol, TypeVar
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import block_decoder, decode_value, joined_array
-from faunadb.model.schema import Document
+from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Value
+from faunadb.store.documents import decode_version
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import (
     BLOCK_PAIRS_MAX,
@@ -25,6 +26,7 @@ from faunadb.store.keyspace.blocks import (
     LiveBlock,
     Record,
     TaggedBlock,
+    key_of,
     live_block,
     newest_blocks,
     prefix_of,
@@ -32,21 +34,27 @@ from faunadb.store.keyspace.blocks import (
     take_block,
 )
 from faunadb.store.keyspace.keys import AFTER
-from faunadb.store.keyspace.mvcc import COMPRESSED, LIVE, NO_VALUES, PAYLOAD_OFFSETS, Pair
-from faunadb.store.keyspace.ports import Reader
-from faunadb.store.meter import UNMETERED, Meter
+from faunadb.store.keyspace.mvcc import COMPRESSED, LIVE, PAYLOAD_OFFSETS, Pair
+from faunadb.store.meter import UNMETERED, Meter, meter_of
 from faunadb.store.writes.buffer import Buffer
 
 DECODER_FROM_ROWS = 64  # A scan decodes this many rows in full before it builds a block decoder.
+SELECTED_FIELDS_MAX = 32  # A scan that uses more fields decodes whole documents.
+FIRST_BLOCK_ROWS = 32  # Many ranges have fewer rows than their reader asks for.
 DECODED_BLOCK_BYTES_MAX = 4 * 1024 * 1024  # Uncompressed.
 ROWS_PER_SEEK = 4  # A seek costs about as much as scanning this many documents.
-NEARBY_IDS_MIN = 32  # Fewer documents are always found by seeks.
-NEARBY_PAUSE_BLOCKS = 16  # The blocks that are found by seeks after a scan has not paid.
+NEARBY_IDS_MIN = 24  # Fewer documents are always found by seeks.
+NEARBY_ROWS = 12  # The first block of such a scan, which shows whether it pays.
+NEARBY_PAUSE_BLOCKS = 4  # The blocks that are found by seeks after a scan has not paid.
 ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
 _pack_id, unpack_id = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
 _id_of = itemgetter(slice(ID_OFFSET, -keys.SUFFIX_BYTES))
 _plain_payload = itemgetter(slice(PAYLOAD_OFFSETS[LIVE], None))
+_suffix_of = itemgetter(slice(-keys.SUFFIX_BYTES, None))
+_unpack_document = struct.Struct(f">{keys.SCOPE_HEAD_BYTES}xIQ").unpack_from  # Collection and ID.
+_data_of = attrgetter("data")
 Column = list[Value]
+T = TypeVar("T")
 
 
 class ByteCounter(Protocol):
@@ -54,37 +62,51 @@ class ByteCounter(Protocol):
 
 
 class FieldDecoder:
-    """The decoder of the fields `names` for all blocks of one scan.
+    """The decoder for all blocks of one scan of `coll`, which is None for a system collection.
 
-    `document` decodes a whole row. It must migrate those from before `migrated_before_us`.
+    It learns which fields the query uses while it decodes the first documents in full.
     """
 
-    def __init__(
-        self,
-        names: Sequence[str],
-        document: Callable[[Pair], Document],
-        migrated_before_us: int,
-        meter: Meter,
-    ) -> None:
+    __slots__ = ("_coll", "_decode", "_names", "_row_count", "meter")
+
+    def __init__(self, coll: CollectionDefinition | None, meter: Meter) -> None:
         self.meter = meter
-        self._names = names
-        self._document = document
-        self._migrated_before_us = migrated_before_us
+        self._coll = coll
+        self._names: list[str] = []
         self._row_count = 0
         self._decode: Callable[[list[bytes]], list[Column]] | None = None
 
-    def __call__(self, block: LiveBlock) -> dict[str, Column]:
-        names = self._names
-        self._row_count += len(block)
-        if self._row_count > DECODER_FROM_ROWS and not self._needs_migration(block):
-            self._decode = self._decode or block_decoder(names)
-            payloads = self._payloads(block)
-            with suppress(Malformed):  # A whole document resolves a placeholder or reports it.
-                return dict(zip(names, self._decode(payloads), strict=True))
-        documents = [self._document(row).data for row in block]
-        return {name: [data.get(name) for data in documents] for name in names}
+    def learn(self, name: str) -> None:
+        """Include the field `name`, an identifier, in all further results of `columns`."""
+        if name not in self._names:
+            self._names.append(name)
+            self._decode = None
 
-    def _payloads(self, block: LiveBlock) -> list[bytes]:
+    def columns(self, block: TaggedBlock) -> dict[str, Column] | None:
+        """Return only the learned fields, or None if the documents must be decoded in full."""
+        names = self._names
+        self._row_count += len(block.keys)
+        if self._row_count <= DECODER_FROM_ROWS or len(names) > SELECTED_FIELDS_MAX:
+            return None
+        before_us = migrated_before_us(self._coll)
+        if before_us and not all(before_us <= ts < keys.TS_MAX for ts in _times(block)):
+            return None
+        self._decode = self._decode or block_decoder(names)
+        try:
+            return dict(zip(names, self._decode(self._payloads(block)), strict=True))
+        except Malformed:  # A whole document resolves a placeholder or reports the error.
+            return None
+
+    def documents(self, block: Block) -> list[Document]:
+        """Decode and migrate live versions."""
+        coll = self._coll
+        if coll is not None and not coll.migrations:
+            times = _times(block)
+            if keys.TS_MAX not in times and (data := plain_payloads(block, dict, self.meter)):
+                return list(map(Document, repeat(coll.id), document_ids(block.keys), times, data))
+        return [decode_row(row, coll, self.meter) for row in block]
+
+    def _payloads(self, block: TaggedBlock) -> list[bytes]:
         """Return `block_payloads`, and charge as if all their fields were decoded."""
         if self.meter is UNMETERED:
             return block_payloads(block)
@@ -93,9 +115,23 @@ class FieldDecoder:
         self.meter.charge_decoding(b"".join(payloads))
         return payloads
 
-    def _needs_migration(self, block: LiveBlock) -> bool:
-        before_us = self._migrated_before_us
-        return before_us > 0 and min(map(keys.key_ts, block.keys)) < before_us
+
+def decode_row(row: Pair, coll: CollectionDefinition | None, meter: Meter) -> Document:
+    """Decode and migrate the live version of a document."""
+    key, raw = row
+    number, doc_id = _unpack_document(key)
+    return decode_version(raw, mvcc.version_ts(key), number, doc_id, coll, meter=meter)
+
+
+def migrated_before_us(coll: CollectionDefinition | None) -> int:
+    """Return the time before which a version needs a migration, or 0 if none does."""
+    migrations = () if coll is None else coll.migrations
+    return max((migration.before_us for migration in migrations), default=0)
+
+
+def _times(block: Block) -> list[int]:
+    """Return the timestamp of each version. That of a buffered write is `keys.TS_MAX`."""
+    return list(map(keys.TS_MAX.__sub__, map(int.from_bytes, map(_suffix_of, block.keys))))
 
 
 def block_payloads(block: TaggedBlock) -> list[bytes]:
@@ -106,8 +142,9 @@ def block_payloads(block: TaggedBlock) -> list[bytes]:
     return [raw[PAYLOAD_OFFSETS.get(raw[0], 0) :] for raw in map(mvcc.uncompressed, block.raws)]
 
 
-def covered_values(block: Block) -> list[list[Value]]:
+def covered_values(block: Block, meter: Meter) -> list[list[Value]]:
     """Decode the values that live index entries cover."""
+    meter.charge_decoding(b"".join(block.raws))
     found = plain_payloads(block, list)
     return found or [mvcc.decode_values(raw, mvcc.version_ts(key)) for key, raw in block]
 
@@ -135,98 +172,156 @@ def document_ids(version_keys: Iterable[bytes]) -> list[int]:
     return list(map(int.from_bytes, map(_id_of, version_keys)))
 
 
-def newest_documents(reader: Reader, head: bytes, ids: Iterable[int], ts: int) -> Iterator[Pair]:
-    """Yield the newest version at `ts` of each document that has one. `head` begins their keys."""
-    prefixes = list(map(head.__add__, map(_pack_id, ids)))
-    starts = map(add, prefixes, repeat(keys.suffix(ts)))
-    ends = map(add, prefixes, repeat(AFTER))
-    return filter(None, map(reader.first, starts, ends))
-
-
 def uncompressed_sizes(block: TaggedBlock) -> list[int]:
     return list(map(len if max(block.tags) < COMPRESSED else mvcc.uncompressed_bytes, block.raws))
 
 
-def _selected(column: Column, places: Sequence[int]) -> Column:
-    return column if len(places) == len(column) else list(map(column.__getitem__, places))
+def _selected(column: list[T], places: Sequence[int]) -> list[T]:
+    if type(places) is range:
+        return column[places.start : places.stop]
+    return list(map(column.__getitem__, places))
 
 
 class DocumentBlock:
     """Documents of one collection. `record` adds a part of them to the read set."""
 
-    __slots__ = ("_block", "_columns", "_counter", "_decoder", "_record", "_sizes", "read_count")
-    is_in_order = True
+    __slots__ = (
+        "_block", "_columns", "_counter", "_decoder", "_documents", "_record", "read_count",
+        "sizes",
+    )  # fmt: skip
 
     def __init__(
-        self, block: LiveBlock, record: Record | None, counter: ByteCounter, decoder: FieldDecoder
+        self, block: TaggedBlock, record: Record | None, counter: ByteCounter, decoder: FieldDecoder
     ) -> None:
         self._block = block
         self._record = record
         self._counter = counter
         self._decoder = decoder
-        self._sizes = uncompressed_sizes(block)
         self._columns: dict[str, Column] = {}
+        self._documents: list[Document] = []
+        self.sizes = uncompressed_sizes(block)
         self.read_count = 0
 
     def __len__(self) -> int:
-        return len(self._sizes)
+        return len(self.sizes)
 
-    def row(self, place: int) -> tuple[int, Pair, Sequence[Value]]:
-        key = self._block.keys[place]
-        return unpack_id(key, ID_OFFSET)[0], (key, self._block.raws[place]), ()
+    def ids(self, places: Sequence[int]) -> list[int]:
+        return document_ids(_selected(self._block.keys, places))
+
+    def rows(self, places: Sequence[int]) -> Iterable[Pair | None]:
+        block = self._block
+        return zip(_selected(block.keys, places), _selected(block.raws, places), strict=True)
+
+    def versions(self, places: Sequence[int]) -> Iterable[Document | None]:
+        if not self._documents:
+            return repeat(None, len(places))
+        return map(self._documents.__getitem__, places)
 
     def field(self, name: str, places: Sequence[int]) -> Column | None:
-        if not self._columns:
-            if len(self._sizes) > 1 and sum(self._sizes) > DECODED_BLOCK_BYTES_MAX:
+        if name not in self._columns:
+            if len(self.sizes) > 1 and sum(self.sizes) > DECODED_BLOCK_BYTES_MAX:
                 return None
-            self._columns = self._decoder(self._block)
+            self._decode(name)
         return _selected(self._columns[name], places)
 
+    def _decode(self, name: str) -> None:
+        decoder = self._decoder
+        decoder.learn(name)
+        if not self._documents:
+            if (columns := decoder.columns(self._block)) is not None:
+                self._columns = columns
+                return
+            self._documents = decoder.documents(self._block)
+        self._columns[name] = list(map(dict.get, map(_data_of, self._documents), repeat(name)))
+
     def read(self, end: int) -> None:
-        self._counter.bytes_read += sum(self._sizes[self.read_count : end])
+        self._counter.bytes_read += sum(self.sizes[self.read_count : end])
         if self._record is not None:
             self._record(self.read_count, end)
         self.read_count = end
 
 
 class DocumentLookup:
-    """Reads stored documents by ID at the snapshot of `buffer`. `head` begins their keys."""
+    """Reads the documents of `coll` by ID, at the time `past` or else in the query's snapshot.
+
+    Reads at an earlier time enter the read set only if `is_recorded`.
+    """
 
     def __init__(
-        self, buffer: Buffer, head: bytes, counter: ByteCounter, decoder: FieldDecoder
+        self,
+        buffer: Buffer,
+        coll: CollectionDefinition,
+        counter: ByteCounter,
+        past: int | None,
+        *,
+        is_recorded: bool,
     ) -> None:
         self._buffer = buffer
-        self._head = head
-        self.counter = counter
-        self.decoder = decoder
-        self._reader = buffer.reader
+        self._head = keys.collection_prefix(buffer.scope, coll.id)
+        self._counter = counter
+        self._decoder = FieldDecoder(coll, meter_of(buffer.reader))
+        self._ts = buffer.ts if past is None else past
+        self._own = buffer.own if past is None else {}
+        self._is_past = past is not None
+        self._is_recorded = is_recorded
         self._pause = 0  # The calls of `_nearby` that remain until it tries a scan again.
 
-    def blocks(self, ids: Iterable[int]) -> Iterator[DocumentBlock]:
-        """Yield the documents of live index entries, in blocks that double in size."""
+    def fetch(self, ids: Sequence[int]) -> Iterator[list[Document]]:
+        prefixes = self._prefixes(ids)
+        self._record(prefixes)
+        for block in self._live_blocks(prefixes):
+            if block.has_ttl and not self._is_past:
+                self._buffer.record_expiry(block.raws)
+            sizes = uncompressed_sizes(block)
+            if sum(sizes) <= DECODED_BLOCK_BYTES_MAX:
+                self._counter.bytes_read += sum(sizes)
+                yield self._decoder.documents(block)
+                continue
+            for (key, raw), size_bytes in zip(block, sizes, strict=True):
+                self._counter.bytes_read += size_bytes  # The caller charges for each in turn.
+                yield self._decoder.documents(Block([key], [raw]))
+
+    def blocks(self, ids: Iterable[int], wanted: Callable[[], int]) -> Iterator[DocumentBlock]:
         rest = iter(ids)
-        count = 1
+        count = min(wanted(), FIRST_BLOCK_ROWS)
         while some := list(islice(rest, count)):
             count = min(2 * count, BLOCK_PAIRS_MAX)
-            for block in self.find(some):
-                record = partial(self._record_part, block.keys)
-                yield DocumentBlock(block, record, self.counter, self.decoder)
+            yield from self.find(some)
 
-    def find(self, ids: list[int]) -> Iterator[LiveBlock]:
-        """Yield the documents of live index entries in the order of `ids`, and record nothing."""
-        prefixes = list(map(self._head.__add__, map(_pack_id, ids)))
-        found = self._nearby(prefixes)
-        first = self._reader.first
-        ts = self._buffer.ts
-        newest = keys.suffix(ts)
-        pairs: Iterator[Any] = (
-            found.get(prefix) or first(prefix + newest, prefix + AFTER) for prefix in prefixes
-        )
-        while block := take_block(pairs, len(prefixes)):
-            yield live_block(block, ts)
+    def find(self, ids: Sequence[int]) -> Iterator[DocumentBlock]:
+        """Yield the unread documents of live index entries, which have the same TTL as they."""
+        for block in self._live_blocks(self._prefixes(ids)):
+            record = partial(self._record_part, block.keys)
+            yield DocumentBlock(block, record, self._counter, self._decoder)
+
+    def record(self, rows: Iterable[Pair], size_bytes: int) -> None:
+        """Add some results of `find` to the read set, and their size to the bytes that are read."""
+        self._counter.bytes_read += size_bytes
+        self._record(map(prefix_of, map(key_of, rows)))
+
+    def _prefixes(self, ids: Sequence[int]) -> list[bytes]:
+        return list(map(self._head.__add__, map(_pack_id, ids)))
+
+    def _live_blocks(self, prefixes: list[bytes]) -> Iterator[LiveBlock]:
+        """Yield the documents that exist, in the order of `prefixes`, and record nothing."""
+        first = self._buffer.reader.first
+        newest = keys.suffix(self._ts)
+        known = self._nearby(prefixes)
+        for prefix in self._own.keys() & prefixes if self._own else ():
+            known[prefix] = prefix + mvcc.BUFFERED, self._own[prefix].raw
+        found: Iterable[Pair | None]
+        if known:
+            found = (known.get(one) or first(one + newest, one + AFTER) for one in prefixes)
+        else:
+            starts = map(add, prefixes, repeat(newest))
+            found = map(first, starts, map(add, prefixes, repeat(AFTER)))
+        pairs = filter(None, found)
+        while (stored := take_block(pairs, BLOCK_PAIRS_MAX)).keys:
+            if (block := live_block(stored, self._ts)).keys:
+                yield block
 
     def _nearby(self, prefixes: list[bytes]) -> dict[bytes, Pair]:
-        """Return the documents from the lowest of `prefixes` on, as far as a short scan gets.
+        """Return the documents from the lowest of `prefixes` on, while a scan finds enough of them.
 
         If the documents lie close together, that is faster than a seek for each of them.
         """
@@ -234,82 +329,129 @@ class DocumentLookup:
         self._pause -= 1
         if len(prefixes) < NEARBY_IDS_MIN or self._pause > 0:
             return found
-        start = min(prefixes)
+        wanted = set(prefixes)
         end = keys.after(max(prefixes))
+        count = 0
         size_bytes = 0
-        for block in newest_blocks(self._reader, start, end, self._buffer.ts, len(prefixes)):
-            found.update(zip(map(prefix_of, block.keys), block, strict=True))
+        for block in newest_blocks(self._buffer.reader, min(prefixes), end, self._ts, NEARBY_ROWS):
+            scanned = list(map(prefix_of, block.keys))
+            found.update(
+                compress(zip(scanned, block, strict=True), map(wanted.__contains__, scanned))
+            )
+            count += len(scanned)
             size_bytes += sum(map(len, block.raws))
-            if len(found) > ROWS_PER_SEEK * len(prefixes) or size_bytes > DECODED_BLOCK_BYTES_MAX:
+            if count > ROWS_PER_SEEK * len(found) or size_bytes > DECODED_BLOCK_BYTES_MAX:
                 self._pause = NEARBY_PAUSE_BLOCKS
                 break
         return found
 
-    def record(self, version_keys: Iterable[bytes]) -> None:
-        """Add documents to the read set. Their index entries have the same TTL."""
-        self._buffer.record_point_reads(version_keys)
+    def _record(self, prefixes: Iterable[bytes]) -> None:
+        if self._is_recorded:
+            stored = filterfalse(self._own.__contains__, prefixes) if self._own else prefixes
+            self._buffer.record_point_reads(stored)
 
     def _record_part(self, version_keys: list[bytes], first: int, last: int) -> None:
-        self.record(version_keys[first:last])
+        self._record(map(prefix_of, version_keys[first:last]))
 
 
 class EntryBlock:
-    """Consecutive entries of an index. A document is looked up when a field of it is needed."""
+    """Entries of an index. A document is looked up when a field of it is needed.
+
+    `record` adds a part of the entries to the read set, and `counter` gets their size. Each is None
+    if that is not needed, or has been done already.
+    """
+
+    __slots__ = (
+        "_block", "_counter", "_documents", "_fields", "_meter", "_parts", "_record", "_rows",
+        "_sizes", "_unread", "_values", "read_count",
+    )  # fmt: skip
 
     def __init__(
-        self, block: LiveBlock, record: Record | None, documents: DocumentLookup, key_bytes_max: int
+        self, block: Block, record: Record | None, counter: ByteCounter | None, meter: Meter
     ) -> None:
         self._block = block
         self._record = record
-        self._documents = documents
-        documents.decoder.meter.charge_decoding(b"".join(block.raws))
-        self._keys = block.keys
-        self.is_in_order = max(map(len, self._keys)) <= key_bytes_max  # No key is truncated.
+        self._counter = counter
+        self._meter = meter
         self._values: list[list[Value]] = []
-        # The documents that have been looked up, their sizes and their fields, each by place.
-        self._rows: dict[int, Pair] = {}
+        self._documents: DocumentLookup | None = None
+        # The documents that have been looked up, and their rows, sizes and fields by place.
+        self._parts: list[tuple[Sequence[int], DocumentBlock]] = []
+        self._rows: dict[int, Any] = {}
         self._sizes: dict[int, int] = {}
         self._fields: dict[str, dict[int, Value]] = {}
+        self._unread: list[int] = []  # The places of those that are not in the read set yet.
         self.read_count = 0
 
     def __len__(self) -> int:
-        return len(self._keys)
+        return len(self._block.keys)
 
-    def ids(self, places: Iterable[int]) -> list[int]:
-        return document_ids(map(self._keys.__getitem__, places))
+    def ids(self, places: Sequence[int]) -> list[int]:
+        return document_ids(_selected(self._block.keys, places))
 
-    def row(self, place: int) -> tuple[int, Pair | None, Sequence[Value]]:
-        key = self._keys[place]
-        raw = self._block.raws[place]
-        values = [] if raw == NO_VALUES else mvcc.decode_values(raw, mvcc.version_ts(key))
-        return unpack_id(key, ID_OFFSET)[0], self._rows.get(place), values
+    def rows(self, places: Sequence[int]) -> Iterable[Pair | None]:
+        return map(self._rows.get, places)
 
-    def covered(self, number: int, places: Sequence[int]) -> Column:
-        self._values = self._values or covered_values(self._block)
-        return _selected(list(map(itemgetter(number), self._values)), places)
+    def versions(self, places: Sequence[int]) -> Iterable[Document | None]:
+        known: dict[int, Document | None] = {}
+        for found, part in self._parts:
+            known.update(zip(found, part.versions(range(len(found))), strict=True))
+        return map(known.get, places)
 
-    def field(self, name: str, places: Sequence[int]) -> Column | None:
-        missing = [place for place in places if place not in self._rows]
-        for block in self._documents.find(self.ids(missing)):
-            found = missing[: len(block)]
-            missing = missing[len(block) :]
-            self._rows.update(zip(found, block, strict=True))
-            self._sizes.update(zip(found, uncompressed_sizes(block), strict=True))
-            if sum(self._sizes.values()) > DECODED_BLOCK_BYTES_MAX:
-                return None
-            for each, column in self._documents.decoder(block).items():
-                self._fields.setdefault(each, {}).update(zip(found, column, strict=True))
-        return list(map(self._fields[name].__getitem__, places))
+    def values(self, places: Sequence[int]) -> list[list[Value]]:
+        self._values = self._values or covered_values(self._block, self._meter)
+        return _selected(self._values, places)
+
+    def field(self, documents: DocumentLookup, name: str, places: Sequence[int]) -> Column | None:
+        rows = self._rows
+        missing = list(filterfalse(rows.__contains__, dict.fromkeys(places)))
+        if missing and not self._look_up(documents, missing):
+            return None
+        known = self._fields.setdefault(name, {})
+        for found, part in self._parts if len(known) < len(rows) else ():
+            if found[0] not in known:
+                column = part.field(name, range(len(found)))
+                assert column is not None, "the whole block is within the limit"
+                known.update(zip(found, column, strict=True))
+        return list(map(known.__getitem__, places))
+
+    def _look_up(self, documents: DocumentLookup, places: list[int]) -> bool:
+        """Find the documents at `places`. Return False if they are too large for one block."""
+        self._documents = documents
+        size_bytes = sum(self._sizes.values())
+        parts = []
+        for part in documents.find(self.ids(places)):
+            if (size_bytes := size_bytes + sum(part.sizes)) > DECODED_BLOCK_BYTES_MAX:
+                return False
+            parts.append(part)
+        assert sum(map(len, parts)) == len(places), "each live entry has a document"
+        self._unread += places
+        for part in parts:
+            found = places[: len(part)]
+            places = places[len(part) :]
+            self._parts.append((found, part))
+            self._rows.update(zip(found, part.rows(range(len(found))), strict=True))
+            self._sizes.update(zip(found, part.sizes, strict=True))
+        self._read_documents()
+        return True
 
     def read(self, end: int) -> None:
         start = self.read_count
         self.read_count = end
-        size_bytes = sum(map(len, self._keys[start:end] + self._block.raws[start:end]))
-        size_bytes -= (end - start) * keys.SUFFIX_BYTES
-        if self._rows:
-            places = list(filter(self._rows.__contains__, range(start, end)))
-            size_bytes += sum(map(self._sizes.__getitem__, places))
-            self._documents.record([self._rows[place][0] for place in places])
-        self._documents.counter.bytes_read += size_bytes
+        if self._counter is not None:
+            parts = self._block.keys[start:end] + self._block.raws[start:end]
+            self._counter.bytes_read += sum(map(len, parts)) - (end - start) * keys.SUFFIX_BYTES
         if self._record is not None:
             self._record(start, end)
+        if self._unread:
+            self._read_documents()
+
+    def _read_documents(self) -> None:
+        """Add the documents that have been looked up for entries that are read to the read set."""
+        assert self._documents is not None
+        places = sorted(self._unread)
+        count = bisect_left(places, self.read_count)
+        self._unread = places[count:]
+        del places[count:]
+        size_bytes = sum(map(self._sizes.__getitem__, places))
+        self._documents.record(map(self._rows.__getitem__, places), size_bytes)

@@ -13,20 +13,20 @@ operations:
     bytecodes_by_package: {api: 1892, cache: 143, disk: 550, errors: 1, fql: 2977, histogram: 91, model: 53, net: 167, node: 4918, other: 338, ports: 2, raft: 785, server: 46, state_machine: 13, store: 1246,
       syscalls: 50}
   page with a projection:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 252797, bytecodes: 25437, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 1736, cache: 143, disk: 2979, errors: 1, fql: 9678, histogram: 92, model: 178, net: 63, node: 5597, other: 367, ports: 2, raft: 785, server: 44, state_machine: 13, store: 3707,
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 268542, bytecodes: 27119, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1891, cache: 143, disk: 2986, errors: 1, fql: 10964, histogram: 92, model: 158, net: 167, node: 5981, other: 330, ports: 2, raft: 784, server: 46, state_machine: 13, store: 3511,
       syscalls: 50}
   covered page:
-    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
-    counts: {allocated_bytes: 173855, bytecodes: 22908, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 1896, cache: 154, disk: 934, errors: 5, failures: 4, fql: 8763, histogram: 150, model: 148, net: 167, node: 6339, other: 464, ports: 8, raft: 1238, server: 142, state_machine: 16,
-      store: 2407, syscalls: 75}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 183487, bytecodes: 25502, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1895, cache: 154, disk: 929, errors: 5, failures: 4, fql: 11289, histogram: 150, model: 148, net: 167, node: 6335, other: 422, ports: 8, raft: 1237, server: 142, state_machine: 16,
+      store: 2529, syscalls: 75}
   count within an index:
-    reason: Reads use prepared plans.
-    counts: {allocated_bytes: 261052, bytecodes: 23387, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 1867, cache: 172, disk: 1242, errors: 5, failures: 4, fql: 3224, histogram: 148, model: 29, net: 167, node: 6376, other: 514, ports: 8, raft: 1237, server: 136, state_machine: 16,
-      store: 8167, syscalls: 75}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 260679, bytecodes: 25094, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1895, cache: 172, disk: 1270, errors: 5, failures: 4, fql: 4238, histogram: 147, model: 29, net: 167, node: 6474, other: 864, ports: 8, raft: 1237, server: 142, state_machine: 16,
+      store: 8353, syscalls: 75}
   distinct terms:
     reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
     counts: {allocated_bytes: 180172, bytecodes: 26599, syncs: 0.2, system_calls: 8.1}
@@ -37,20 +37,20 @@ operations:
     counts: {allocated_bytes: 42516, bytecodes: 8079, syncs: 0.025, system_calls: 2.612}
     bytecodes_by_package: {api: 1850, cache: 125, disk: 190, fql: 2108, histogram: 68, model: 20, net: 116, node: 2498, other: 229, raft: 116, server: 29, state_machine: 7, store: 715, syscalls: 7}
   scan with a filter:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 4028410, bytecodes: 202181, syncs: 1.0, system_calls: 46.0}
-    bytecodes_by_package: {api: 1890, cache: 278, disk: 8544, errors: 24, failures: 18, fql: 84472, histogram: 400, model: 2702, net: 167, node: 26956, other: 3380, ports: 38, raft: 3622, server: 894, state_machine: 30,
-      store: 68460, syscalls: 209, text: 97}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 4099284, bytecodes: 150824, syncs: 1.0, system_calls: 50.0}
+    bytecodes_by_package: {api: 1921, cache: 288, disk: 5065, errors: 24, failures: 18, fql: 71700, histogram: 398, model: 1266, net: 167, node: 16610, other: 1910, ports: 38, raft: 3622, server: 966, state_machine: 28,
+      store: 46496, syscalls: 209, text: 97}
   scan with a sort:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 3804556, bytecodes: 168776, syncs: 1.0, system_calls: 70.0}
-    bytecodes_by_package: {api: 1890, cache: 278, disk: 8886, errors: 24, failures: 18, fql: 57852, histogram: 390, model: 1693, net: 167, node: 24978, other: 2348, ports: 38, raft: 3622, server: 1164,
-      state_machine: 30, store: 65148, syscalls: 209, text: 42}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 3991730, bytecodes: 145226, syncs: 1.0, system_calls: 70.0}
+    bytecodes_by_package: {api: 1921, cache: 288, disk: 5065, errors: 24, failures: 18, fql: 61022, histogram: 388, model: 1212, net: 167, node: 17122, other: 1890, ports: 38, raft: 3622, server: 1191,
+      state_machine: 28, store: 50979, syscalls: 209, text: 42}
   scan of arrays and strings:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 4580184, bytecodes: 226316, syncs: 1.0, system_calls: 66.0}
-    bytecodes_by_package: {api: 1890, cache: 260, disk: 8276, errors: 24, failures: 18, fql: 109457, histogram: 400, model: 2939, net: 167, node: 26044, other: 3445, ports: 38, raft: 3622, server: 1118,
-      state_machine: 30, store: 68280, syscalls: 209, text: 97}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 4919016, bytecodes: 225248, syncs: 1.0, system_calls: 70.0}
+    bytecodes_by_package: {api: 1921, cache: 260, disk: 5558, errors: 24, failures: 18, fql: 141994, histogram: 398, model: 1705, net: 167, node: 17504, other: 1923, ports: 38, raft: 3622, server: 1191,
+      state_machine: 28, store: 48590, syscalls: 209, text: 97}
   update:
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
     counts: {allocated_bytes: 93752, bytecodes: 18852, syncs: 1.025, system_calls: 13.125}
@@ -76,10 +76,10 @@ operations:
     bytecodes_by_package: {api: 1908, cache: 227, disk: 350, errors: 1, fql: 3382, histogram: 92, model: 107, net: 167, node: 4925, other: 264, ports: 2, raft: 785, server: 46, state_machine: 13, store: 774,
       syscalls: 50}
   scan under a role predicate:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 4912740, bytecodes: 155788, syncs: 1.0, system_calls: 49.5}
-    bytecodes_by_package: {api: 1906, cache: 320, disk: 5568, errors: 24, failures: 18, fql: 58491, histogram: 394, model: 1662, net: 167, node: 18076, other: 3778, ports: 38, raft: 3622, server: 938, state_machine: 28,
-      store: 60546, syscalls: 209}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 5312638, bytecodes: 163529, syncs: 1.0, system_calls: 57.5}
+    bytecodes_by_package: {api: 1937, cache: 320, disk: 5098, errors: 24, failures: 18, fql: 76029, histogram: 392, model: 1766, net: 167, node: 17074, other: 2172, ports: 38, raft: 3622, server: 1056,
+      state_machine: 27, store: 53580, syscalls: 209}
   idle second:
     reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
     counts: {allocated_bytes: 617105, bytecodes: 76290, system_calls: 96.3}
@@ -121,10 +121,10 @@ operations:
     bytecodes_by_package: {api: 1867, cache: 172, disk: 2067, errors: 5, failures: 4, fql: 12356, histogram: 149, model: 272, net: 167, node: 7679, other: 482, ports: 8, raft: 1237, server: 136, state_machine: 16,
       store: 2743, syscalls: 75}
   page with joins:
-    reason: Reads use prepared plans.
-    counts: {allocated_bytes: 1132903, bytecodes: 273143, syncs: 0.4, system_calls: 15.6}
-    bytecodes_by_package: {api: 1873, cache: 345, disk: 21062, errors: 10, failures: 7, fql: 168959, histogram: 216, model: 5065, net: 167, node: 16593, other: 6871, ports: 15, raft: 1860, server: 303,
-      state_machine: 19, store: 49669, syscalls: 109}
+    reason: Sets are read in batches.
+    counts: {allocated_bytes: 1232783, bytecodes: 199460, syncs: 0.4, system_calls: 11.6}
+    bytecodes_by_package: {api: 1902, cache: 387, disk: 19333, errors: 10, failures: 7, fql: 113466, histogram: 215, model: 4691, net: 167, node: 16540, other: 2887, ports: 15, raft: 1860, server: 269,
+      state_machine: 19, store: 37583, syscalls: 109}
   idle reconcile:
     reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
     counts: {allocated_bytes: 1253147, bytecodes: 116537, requests: 18.0, system_calls: 8.0}

@@ -10,11 +10,11 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 from faunadb.node.query.sliced_reader import SlicedReader
-from faunadb.node.requests import Caller, Fql, Query
+from faunadb.node.requests import Fql, Query
 from faunadb.server.process.system import SystemClock
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.writes.effects import Effects
-from support.fql.engine_store import SECOND_US, EngineStore
+from support.fql.engine_store import SECOND_US, EngineStore, caller_of
 from support.node.evaluations import evaluation_reader
 from support.store import LEADER_TERM
 
@@ -111,14 +111,21 @@ def random_store(rng: random.Random) -> tuple[EngineStore, list[str]]:
 
 
 def evaluate(
-    store: EngineStore, text: str, who: str = "admin", budget: Budget | None = None
+    store: EngineStore,
+    text: str,
+    who: str = "admin",
+    budget: Budget | None = None,
+    *,
+    hints: bool = False,
+    explain: bool = False,
 ) -> tuple[QueryResponse, Effects]:
     """Evaluate a query one second after the last request, without committing it.
 
     It reads the store as a worker does.
     """
     with closing(SlicedReader(store.world.kv, SystemClock())) as reader:
-        return _evaluate_with(store, text, who, reader, budget or Budget(10**8, deep=True))
+        fql = Fql(_body(text), "tagged", None, hints, explain)
+        return _evaluate_with(store, fql, who, reader, budget or Budget(10**8, deep=True))
 
 
 def evaluate_on_loop(
@@ -127,14 +134,18 @@ def evaluate_on_loop(
     """Like `evaluate`, with the limits of the event loop, except that on time."""
     with store.world.kv.read() as stored:
         reader = evaluation_reader(stored)
-        return _evaluate_with(store, text, who, reader, reader.budget)
+        return _evaluate_with(store, Fql(_body(text), "tagged"), who, reader, reader.budget)
+
+
+def _body(text: str) -> bytes:
+    return json.dumps({"query": text}).encode()
 
 
 def _evaluate_with(
-    store: EngineStore, text: str, who: str, reader: Reader, budget: Budget
+    store: EngineStore, fql: Fql, who: str, reader: Reader, budget: Budget
 ) -> tuple[QueryResponse, Effects]:
     ts, world = store.now_us + SECOND_US, store.world
-    query = Query(Fql(json.dumps({"query": text}).encode(), "tagged"), caller=Caller(who))
+    query = Query(fql, caller=caller_of(who))
     root = store.engine.view(
         reader, lambda number: world.schemas.at(reader, number, ts), ts, world.ids.generate
     )

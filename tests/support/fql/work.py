@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from faunadb.fql import evaluate
+from faunadb.store.row_blocks import DocumentBlock, DocumentLookup, EntryBlock
 from faunadb.store.rows import IndexRows
 from faunadb.store.writes.buffer import Buffer
 from support.fql.engine_store import EngineStore
@@ -23,6 +24,9 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
     """Run a query without committing it. `options` are those of `EngineStore.query`."""
     live_pairs, visible, stats = Buffer.live_pairs, Buffer.visible, evaluate.reported_stats
     first_entry = IndexRows.first_entry
+    read_block: dict[type, Any] = {kind: kind.read for kind in (DocumentBlock, EntryBlock)}
+    record_documents = DocumentLookup.record
+    fetch_documents = DocumentLookup.fetch
     keys, totals = [0], []
 
     def scan(*args: Any, **kwargs: Any) -> Iterator[Any]:
@@ -40,6 +44,19 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         keys[0] += entry is not None and keys[0] == before  # Otherwise `scan` has counted it.
         return entry
 
+    def record_block(block: Any, end: int) -> None:
+        # The pairs of a block that has no function to record them have come from `scan`.
+        keys[0] += 0 if block._record is None else end - block.read_count
+        read_block[type(block)](block, end)
+
+    def record_points(lookup: DocumentLookup, rows: Any, size_bytes: int) -> None:
+        keys[0] += len(rows := list(rows))
+        record_documents(lookup, rows, size_bytes)
+
+    def fetch(lookup: DocumentLookup, ids: Any) -> Any:
+        keys[0] += len(ids)
+        return fetch_documents(lookup, ids)
+
     def record(rt: Any, steps: int) -> Any:
         totals.append((steps, rt.reads))
         return stats(rt, steps)
@@ -47,6 +64,9 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
     with (
         patch.multiple(Buffer, live_pairs=scan, visible=get),
         patch.object(IndexRows, "first_entry", first),
+        patch.object(DocumentBlock, "read", record_block),
+        patch.object(EntryBlock, "read", record_block),
+        patch.multiple(DocumentLookup, record=record_points, fetch=fetch),
         patch.object(evaluate, "reported_stats", record),
     ):
         response = store.query(text, who, commit=False, **options)

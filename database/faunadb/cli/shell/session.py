@@ -304,6 +304,7 @@ def _describe_plans(plans: list[dict[str, Any]]) -> str:
         counts = [f"documents: {plan['documents']:,}"] if "documents" in plan else []
         counts += [f"times: {plan['times']:,}"] if plan["times"] > 1 else []
         counts += [f"unprepared: {plan['unprepared']}"] if "unprepared" in plan else []
+        counts += [plan["reason"]] if "reason" in plan else []
         lines.append(f"plan: {name} ({', '.join(counts)})" if counts else f"plan: {name}")
     return "\n".join(lines) or "plan: no collection or index was searched"
 

@@ -18,13 +18,12 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower_operators import lower_binary
-from faunadb.fql.compiler.projection import project
 from faunadb.fql.compiler.scope import (
-    NODES_PER_STEP,
     OBJECT_NODES,
     Scope,
     used_names,
 )
+from faunadb.fql.executor.column_expressions import ColumnCode
 from faunadb.fql.executor.hints import HINTED_METHODS as HINTED_CALLS
 from faunadb.fql.executor.member_access import (
     SUBSCRIPTABLE,
@@ -39,6 +38,8 @@ from faunadb.fql.executor.member_access import (
     resolve_callee,
     unbound_variable,
 )
+from faunadb.fql.executor.projection import project
+from faunadb.fql.runtime.budget import NODES_PER_STEP
 from faunadb.fql.runtime.calls import call_value, is_callable
 from faunadb.fql.runtime.display import display, joined, type_name
 from faunadb.fql.runtime.documents import (
@@ -195,11 +196,6 @@ def _object(node: Object, scope: Scope) -> Code:
     if all(code in constants for _, code in pairs):
         return constant({key: constants[code] for key, code in pairs}, scope)
     scope.nodes += OBJECT_NODES
-    return _fields(pairs)
-
-
-def _fields(pairs: list[tuple[str, Code]]) -> Code:
-    """Return the code that builds an object from the keys and the code of their values."""
 
     def run(rt: Runtime, frame: Frame) -> dict[str, Any]:
         fields = {}
@@ -282,7 +278,7 @@ def _at(node: At, scope: Scope) -> Code:
 def lambda_code(
     parameters: tuple[Parameter, ...],
     variadic: Parameter | None,
-    body: Expr | Callable[[Scope], Code],
+    body: Expr,
     text: Callable[[], str],
     scope: Scope,
     site: Site | None = None,
@@ -299,11 +295,11 @@ def lambda_code(
         scope.add(variadic.name)
     first = scope.slots
     scope.nesting.depth += 1
-    run = body(scope) if callable(body) else lower(body, scope)
+    run = lower(body, scope)
     scope.nesting.depth -= 1
     term = None
     subscripts = None
-    if len(parameters) == 1 and variadic is None and not callable(body):
+    if len(parameters) == 1 and variadic is None:
         term = describe(body, parameters[0].name, captures)
         if scope.has_subscript:
             subscripts = subscripts_of(body, walk_nodes(body), parameters[0].name, captures)
@@ -314,6 +310,7 @@ def lambda_code(
         lets=scope.slots - first,
         steps=1 + (scope.nodes + first) // NODES_PER_STEP,
         body=run,
+        columns=ColumnCode(tuple([one.name for one in parameters]), body, scope.functions),
         text=text,
         source=scope.source,
         site=site,
@@ -331,7 +328,8 @@ def _capture_scope(body: Any, own: Sequence[str], scope: Scope) -> Scope:
     return inner
 
 
-def _closure(code: LambdaCode, scope: Scope) -> Code:
+def _closure(node: Expr, code: LambdaCode, scope: Scope) -> Code:
+    scope.functions[id(node)] = code
     slots = [scope.names[name] for name in code.captures]
     scope.nodes += OBJECT_NODES + len(slots)
     if not slots:
@@ -355,7 +353,7 @@ def _lambda(node: LambdaNode, scope: Scope) -> Code:
         node.parameters, node.variadic, node.body, lambda: unparse(node, placeholder_name),
         _capture_scope(node.body, own, scope), scope.take_call(),
     )  # fmt: skip
-    return _closure(code, scope)
+    return _closure(node, code, scope)
 
 
 def _short_lambda(node: ShortLambda, scope: Scope) -> Code:
@@ -364,24 +362,20 @@ def _short_lambda(node: ShortLambda, scope: Scope) -> Code:
         this, None, node.body, lambda: f"({unparse(node, placeholder_name)})",
         _capture_scope(node.body, (), scope), scope.take_call(),
     )  # fmt: skip
-    return _closure(code, scope)
+    return _closure(node, code, scope)
 
 
 def _project(node: Project, scope: Scope) -> Code:
     base, site = lower(node.base, scope), scope.site(node.span)
     this = Parameter(THIS, node.span)
 
-    def entries(inner: Scope) -> Code:
-        return _fields([(entry.key, lower(entry.value, inner)) for entry in node.entries])
-
     def text() -> str:
         element = Project(Variable("element'", NO_SPAN), node.entries, NO_SPAN)
         return f"(element') => {unparse(element, placeholder_name)}"
 
     inside = _capture_scope(node.entries, (), scope)
-    code = lambda_code((this,), None, entries, text, inside, site)
-    code.term = describe(Object(node.entries, node.span), THIS, code.captures)
-    closure = _closure(code, scope)
+    code = lambda_code((this,), None, Object(node.entries, node.span), text, inside, site)
+    closure = _closure(node, code, scope)
 
     def run(rt: Runtime, frame: Frame) -> Any:
         value = base(rt, frame)

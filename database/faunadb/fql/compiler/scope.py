@@ -10,11 +10,10 @@ from typing import Any
 
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.stack_traces import NullOrigins, Site, null_origins
-from faunadb.fql.runtime.state import Code
+from faunadb.fql.runtime.state import Code, LambdaCode
 from faunadb.fql.syntax.nodes import Placeholder, Span, Variable
 from faunadb.fql.syntax.simple import placeholder_name
 
-NODES_PER_STEP = 8
 OBJECT_NODES = 2  # Added for an object or a closure, which takes more memory than other results.
 FREE_NESTING_LEVELS = 8
 DEEP_NODES_MAX = 10_000
@@ -53,6 +52,7 @@ class Scope:
     __slots__ = (
         "call",
         "constants",
+        "functions",
         "global_names",
         "has_subscript",
         "names",
@@ -73,6 +73,7 @@ class Scope:
         self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}
         self.slots = len(names)
         self.nodes = 0
+        self.functions: dict[int, LambdaCode] = {}  # As `ColumnCode.functions`.
         self.has_subscript = False
         self.global_names: set[str] = set()
         self.nesting = nesting or Nesting()

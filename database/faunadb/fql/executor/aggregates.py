@@ -8,9 +8,9 @@ As in SQL, aggregates ignore null. Two keys belong to one group if `order()` ran
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from itertools import filterfalse
-from operator import gt, length_hint, lt
+from collections.abc import Callable, Iterable, Sequence
+from itertools import filterfalse, repeat
+from operator import attrgetter, gt, length_hint, lt
 from typing import Any, NamedTuple
 
 from faunadb.fql.runtime.arithmetic import NUMBERS, narrow, to_double
@@ -24,7 +24,7 @@ from faunadb.fql.runtime.comparison import (
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import too_large, type_mismatch
 from faunadb.fql.runtime.registry import FUNCTION_TYPES
-from faunadb.fql.runtime.state import EventSource, Runtime, SetValue
+from faunadb.fql.runtime.state import Doc, EventSource, Runtime, SetValue
 from faunadb.model.values import Date, Long, Time
 
 GROUPS_MAX = 100_000
@@ -33,6 +33,11 @@ GROUP_STEPS = 8  # Creating and sorting one field of a group.
 # are NaN or zeros of different sign.
 _ORDERED_TYPES = frozenset({int, Long, float, Time, Date})
 _PLAIN_KEYS = frozenset({str, int, type(None)})  # These never equal each other in Python.
+# For keys of one of these types, a value that is equal only for keys of the same group.
+_IDENTITIES: dict[type, Callable[[Any], Any]] = {
+    bool: bool, Time: attrgetter("nanos"), Date: attrgetter("days"),
+    Doc: attrgetter("coll", "id", "name"),
+}  # fmt: skip
 _SUMMANDS = NUMBERS | {type(None)}
 Column = Sequence[Any]
 Aggregate = tuple[str, str, Any]  # A field name, a key of `ACCUMULATORS` and a function.
@@ -207,14 +212,20 @@ class _Groups:
         self._by_plain_key: dict[Any, int] = {}
 
     def numbers_of(self, rt: Runtime, keys: Column) -> list[int]:
+        identities = keys
         if not _charge_keys(rt, keys):
-            return [self._number_of(rt, key) for key in keys]
+            kind, *others = set(map(type, keys))
+            if others or kind not in _IDENTITIES:
+                return [self._number_of(rt, key) for key in keys]
+            identities = list(zip(repeat(kind), map(_IDENTITIES[kind], keys)))
         known = self._by_plain_key
         try:
-            return list(map(known.__getitem__, keys))
+            return list(map(known.__getitem__, identities))
         except KeyError:
-            known.update({key: self._number_of(rt, key) for key in keys if key not in known})
-            return list(map(known.__getitem__, keys))
+            for identity, key in zip(identities, keys, strict=True):
+                if identity not in known:
+                    known[identity] = self._number_of(rt, key)
+            return list(map(known.__getitem__, identities))
 
     def _number_of(self, rt: Runtime, key: Any) -> int:
         identity = sort_key(rt, key)

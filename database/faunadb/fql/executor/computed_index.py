@@ -55,7 +55,7 @@ class _NoReadView:
     def catalog(self) -> NoReturn:
         self._reject()
 
-    get = put = delete = is_empty = _reject
+    get = documents = lookups = put = delete = is_empty = _reject
     new_id = free_id = feature_level = _reject
     secret = database = child = descendants = inspect = at = with_schema_at = _reject
 

@@ -71,6 +71,7 @@ from faunadb.fql.runtime.state import (
     SetValue,
     UserFunction,
 )
+from faunadb.fql.runtime.subscripts import specialized
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.nodes import children
 from faunadb.fql.syntax.parser import parse_closure
@@ -503,7 +504,8 @@ class _Decoder:
             case ["f", text, captures, captured, author]:
                 self.functions.append((text, captured))
                 code = self._rt.compiler.closure(text, tuple(captures), "*decoded_set*")
-                return Lambda(code, [self.decode(item) for item in captured], self._author(author))
+                values = [self.decode(item) for item in captured]
+                return Lambda(specialized(self._rt, code, values), values, self._author(author))
             case ["s", tag, *fields, index, author]:
                 source = self._set(tag, fields, author)
                 if isinstance(source, IndexSet | SearchSet) and (

@@ -9,10 +9,16 @@ evaluation: it uses the query's budget, and its errors are the query's errors.
 """
 
 from collections.abc import Iterable
+from itertools import chain
 from typing import Any
 
+from faunadb.fql.executor import subqueries
+from faunadb.fql.executor.batches import control
+from faunadb.fql.executor.batches.columns import Column
+from faunadb.fql.executor.batches.documents import documents_of
 from faunadb.fql.executor.cursors import encode_cursor, encode_event_source
-from faunadb.fql.executor.pages import load_documents, page
+from faunadb.fql.executor.pages import page
+from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.runtime.display import debug
 from faunadb.fql.runtime.documents import (
     SPECIAL_FIELDS,
@@ -73,8 +79,8 @@ def _result(rt: Runtime, value: Any, set_depth: int, *, in_document: bool) -> Re
     if kind is dict:
         return _container(rt, value.copy(), value.items(), set_depth, in_document=in_document)
     if kind is list:
-        if not in_document:
-            load_documents(rt, value)
+        if len(value) >= control.BATCH_ROWS_MIN and not in_document:
+            value = control.batched(rt, _read_together, rt, value, set_depth)
         return _container(rt, value.copy(), enumerate(value), set_depth, in_document=in_document)
     if kind is Id:
         return IdResult(value.value)
@@ -91,6 +97,50 @@ def _result(rt: Runtime, value: Any, set_depth: int, *, in_document: bool) -> Re
             token = TokenResult(encode_event_source(rt, value), begins_now=bool(rt.writes))
             return EventSourceResult(token)
     return OpaqueResult(debug(rt, value))
+
+
+def _read_together(rt: Runtime, items: list[Any], set_depth: int) -> list[Any]:
+    """Read the documents and the short sets among `items`, and those in the same field of objects.
+
+    Return `items` with the elements in place of each set that has been read.
+    """
+    first = items[0]
+    if not rt.is_batched:
+        return items
+    if type(first) is Doc and (documents := documents_of(rt, Column(items))) is not None:
+        documents.versions(rt)
+    elif isinstance(first, SetValue) and set_depth < SET_DEPTH_MAX:
+        found = [*chain.from_iterable(_with_pages(rt, one) for one in subqueries.parts_of(items))]
+        unread = [one for one in found if isinstance(one, SetValue) and type(one) is not ArraySet]
+        if len(unread) >= control.BATCH_ROWS_MIN:
+            rt.report_rows("the result reads the set of each row by itself")
+        return found
+    elif type(first) is dict:
+        names = [name for name, one in first.items() if isinstance(one, Doc | SetValue)]
+        if names and all(type(item) is dict for item in items):
+            return _with_fields_read(rt, items, names, set_depth)
+    return items
+
+
+def _with_fields_read(rt: Runtime, items: list[Any], names: list[str], set_depth: int) -> list[Any]:
+    found = [item.copy() for item in items]
+    for name in names:
+        rt.charge(len(items) >> 3)
+        if all(name in item for item in items):
+            values = _read_together(rt, [item[name] for item in items], set_depth)
+            for item, value in zip(found, values, strict=True):
+                item[name] = value
+    return found
+
+
+def _with_pages(rt: Runtime, sets: list[Any]) -> list[Any]:
+    size = getattr(sets[0], "size", None)
+    if not all(isinstance(one, SetValue) and one.size == size for one in sets):
+        return sets
+    if (groups := subqueries.read_pages(rt, sets, sets[0].size)) is None:
+        return sets
+    pairs = zip(sets, groups.lists(), strict=True)
+    return [one if items is None else ArraySet(items, one.size) for one, items in pairs]
 
 
 def _container(

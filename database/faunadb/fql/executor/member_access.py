@@ -35,6 +35,7 @@ from faunadb.fql.runtime.registry import (
     coerce_int,
 )
 from faunadb.fql.runtime.state import (
+    NOT_SCANNED,
     READ,
     BoundMethod,
     Collection,
@@ -127,6 +128,14 @@ def get_member(rt: Runtime, this: Any, name: str) -> Any:
         return None if found is UNBOUND else found
     index = index_method(rt, this.id, name) if kind is Collection else None
     return None if index is None else BoundMethod(this, index, rt.context)
+
+
+def get_field(rt: Runtime, this: Any, name: str) -> Any:
+    """Return the result of `get_member`, without decoding more of a document than its scan must."""
+    is_scanned = type(this) is Doc and this.scan is not None
+    if is_scanned and (value := this.scan.field(rt, this, name)) is not NOT_SCANNED:
+        return value
+    return get_member(rt, this, name)
 
 
 def is_missing_method(rt: Runtime, this: Any, name: str) -> bool:

@@ -1,16 +1,13 @@
-"""Pagination of sets, with the page boundaries of Fauna. `sets.py` describes the positions.
+"""Pagination of sets, with the page boundaries of Fauna. `sets.py` describes the positions."""
 
-The documents that one scan of an index has found are loaded and projected together. Only work that
-cannot fail is done in that way, so the reads and the steps are those of handling them one by one.
-"""
-
-from collections.abc import Callable, Iterator, Sequence
-from itertools import repeat
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor.blocks import block_scan
-from faunadb.fql.executor.scans import index_scan_of, is_stored_field
+from faunadb.fql.executor.batches.calls import mapped
+from faunadb.fql.executor.batches.columns import Column, Repeated
+from faunadb.fql.executor.batches.control import batched
+from faunadb.fql.executor.batches.operators import Demand, Operator, batches_of, open_set
 from faunadb.fql.executor.sets import (
     ConcatSet,
     DistinctSet,
@@ -24,22 +21,9 @@ from faunadb.fql.executor.sets import (
     head,
     parts_of,
 )
-from faunadb.fql.runtime.budget import FRAMES_MAX
-from faunadb.fql.runtime.calls import call_set_callback, set_predicate_holds
-from faunadb.fql.runtime.documents import computed_field_names
-from faunadb.fql.runtime.state import (
-    ELEMENTS_MAX,
-    PAGE_SIZE_MAX,
-    WRITE,
-    Id,
-    Lambda,
-    Runtime,
-    SetValue,
-)
-from faunadb.fql.syntax.simple import FieldPath, ObjectOf
+from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE_MAX, WRITE, Runtime, SetValue
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
-PROJECTED_FIELDS_MAX = 32
 Page = tuple[list[Any], Any]
 
 
@@ -51,11 +35,27 @@ def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
     `concat` or `flatMap` does not examine the next part. The next page may then be empty, as in
     Fauna.
     """
+    return batched(rt, _page, rt, source, size, after)
+
+
+def _page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
     paginate = _PAGINATORS.get(type(source))
     if paginate is not None:
         return paginate(rt, source, size, after)
-    found = head(source, size + 1, after).leading(rt, after, size + 1)
-    return [item for item, _ in found[:size]], found[size - 1][1] if len(found) > size > 0 else None
+    operator = open_set(rt, head(source, size + 1, after), after, Demand.SOME)
+    items, position = _first(rt, operator, size, ahead=1)
+    return items[:size], position if len(items) > size else None
+
+
+def _first(rt: Runtime, operator: Operator, size: int, *, ahead: int = 0) -> Page:
+    """Return up to `size + ahead` elements, and the position of the `size`-th one or None."""
+    items: list[Any] = []
+    position = None
+    for batch in batches_of(rt, operator, size + ahead):
+        if len(items) < size <= len(items) + batch.column.size:
+            position = batch.position(size - len(items) - 1)
+        items += batch.column.values()
+    return items, position
 
 
 def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[list[Any]]:
@@ -74,39 +74,6 @@ def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[
         more, position = page(rt, source, size, position)
         items += more
     yield items
-
-
-def load_documents(rt: Runtime, items: Sequence[Any]) -> None:
-    """Read the documents among `items` ahead of a consumer that needs all their fields."""
-    if (scan := index_scan_of(rt, items)) is not None and not computed_field_names(rt, scan.coll):
-        scan.load_all(rt, items)
-
-
-def projected(rt: Runtime, function: Any, items: Sequence[Any]) -> list[Any] | None:
-    """Return the result of `function` for each item, or None if it must be called for each.
-
-    The function must return a field, or an object of fields, such as `{ id, name }`.
-    """
-    if type(function) is not Lambda or function.author is not rt.context or rt.depth >= FRAMES_MAX:
-        return None
-    if (scan := index_scan_of(rt, items)) is None:
-        return None
-    term = function.code.term
-    parts = term.values if isinstance(term, ObjectOf) else (term,)
-    names = [one.names[0] for one in parts if isinstance(one, FieldPath) and len(one.names) == 1]
-    stored = [name for name in names if name != "id"]
-    if not 0 < len(names) == len(parts) <= PROJECTED_FIELDS_MAX:
-        return None
-    if not all(is_stored_field(rt, scan.coll, name) for name in stored):
-        return None
-    rt.charge(function.code.steps * len(items))
-    if (found := scan.columns(rt, items, stored)) is None:
-        return None
-    fields = iter(found)
-    columns = [[Id(doc.id) for doc in items] if name == "id" else next(fields) for name in names]
-    if not isinstance(term, ObjectOf):
-        return columns[0]
-    return list(map(dict, map(zip, repeat(term.keys), zip(*columns, strict=True))))
 
 
 def _has_sorted_part(rt: Runtime, source: SetValue) -> bool:
@@ -131,54 +98,32 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
             return page(rt, planned, size, after)
         except QueryError:
             del rt.log[logged:]
-    items: list[Any] = []
-    next_after = None
-    left = step = max(size, WHERE_BATCH_MIN)
-    is_direct = not isinstance(source.source, WhereSet | MapSet)  # Its elements are the rows.
-    if is_direct and planned is source and size and (scan := block_scan(rt, source, after)):
-        for value, position in scan.elements(rt):
-            if len(items) == size:
-                return items, next_after
-            items.append(value)
-            next_after = position
-            if len(items) == size:
-                scan.rows_max = scan.row_count + _where_batch(step, scan.row_count)[0]
-        if scan.is_finished:
-            return items, None
-        after = scan.position
-        (left, step) = _where_batch(step, scan.row_count)
-    for value, position in source.source.elements(rt, after):
-        if left == 0:
-            if len(items) == size:
-                return items, next_after
-            left = step = min(step * 4, ELEMENTS_MAX)
-        left -= 1
-        if set_predicate_holds(rt, source.function, value, source.at):
-            if len(items) == size:
-                return items, next_after
-            items.append(value)
-            next_after = position
-        elif rt.hints is not None:
-            rt.hints.on_rejection(source.function)
-    return items, None
+    matches = source.matches(rt, after, Demand.SOME)
+    items, position = _first(rt, matches, size)
+    if len(items) < size:
+        return items, None
+    matches.rows_max = _end_of_batch(max(size, WHERE_BATCH_MIN), matches.row_count)
+    has_more = matches.next(rt, 1) is not None or (
+        matches.row_count == matches.rows_max and matches.source.next(rt, 1) is not None
+    )
+    return items, position if has_more else None
 
 
-def _where_batch(step: int, count: int) -> tuple[int, int]:
-    """Return the rest and the size of the batch after `count` elements. The first has `step`."""
-    while count > step:
-        count = count - step
+def _end_of_batch(step: int, count: int) -> int:
+    """Return where the batch with the `count`-th element ends, if the first has `step` elements."""
+    end = step
+    while end < count:
         step = min(step * 4, ELEMENTS_MAX)
-    return step - count, step
+        end += step
+    return end
 
 
 def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
     items, next_after = page(rt, source.source, size, after)
-    is_same_time = (rt.base_at if source.at is None else source.at) is rt.at
-    if is_same_time and (found := projected(rt, source.function, items)):
-        return found, next_after
-    return [
-        call_set_callback(rt, source.function, (item,), source.at) for item in items
-    ], next_after
+    if items:
+        function = Repeated(source.function, len(items))
+        items = mapped(rt, function, Column(items), source.at, {}).values()
+    return items, next_after
 
 
 def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:

@@ -1,7 +1,8 @@
 """Scans that decode only the fields that a query uses, and read covered fields from the index.
 
-They apply if the reader may read every document of a user collection (`may_read_all`). Otherwise a
-predicate must see each version, and `sets.py` decodes and authorizes the documents one by one.
+A document that has a scan is known to be readable for the scan's reader. Either that reader may
+read every document that the scan finds (`may_read_all`), or a batch has applied the read
+predicates. The plain evaluator decodes and authorizes any other document by itself.
 
 A scan yields a `Doc` without a version. `doc.name` then takes the field from the index entry, or
 decodes it from the stored row. Any other use loads the whole version.
@@ -18,7 +19,6 @@ validation, because a write that changes a covered field or the TTL also writes 
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import repeat
 from operator import attrgetter, itemgetter
 from typing import Any
 
@@ -30,18 +30,19 @@ from faunadb.fql.runtime.state import (
     FREE_READ_BYTES,
     NOT_SCANNED,
     READ,
+    SERVER_ROLES,
     Context,
     Doc,
+    ReadTime,
     Runtime,
     SetValue,
 )
-from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows, RowBlock
+from faunadb.fql.runtime.view import Document, DocumentLookup, DocumentRows
 from faunadb.model.schema import USER_COLLECTION_MIN, IndexDefinition, IndexStatus, Path
 from faunadb.model.values import Date, Ref, Time, Value
 
 INDEX_ROW_STEPS = 2 * READ_STEPS  # An index entry and its document.
 COUNTED_ENTRY_STEPS = 2
-BATCH_MIN = 8  # Fewer entries or documents are cheaper to read one by one.
 WHOLE_DOCUMENTS_MAX = 64  # A scan decodes this many in full before it builds a decoder for fields.
 SELECTED_FIELDS_MAX = 8  # The fields that a scan decodes separately.
 # A term of one of these types is identical to the field that it matches. An object need not have
@@ -50,7 +51,8 @@ _EXACT_TERMS = frozenset({str, int, bool, Time, Date, Ref})
 _EXACT_TERMS_AFTER_WRITE = _EXACT_TERMS - {Time}  # A time also matches a pending `TransactionTime`.
 CONVERTED = frozenset({dict, list, Ref})  # The stored types that differ from run-time values.
 _NO_FIELDS = IndexDefinition(0, "", (), (), IndexStatus.COMPLETE, queryable=False, collation=0)
-_data_of, _values_of, _time_of, _scan_of = map(attrgetter, ("data", "values", "at", "scan"))
+_values_of = attrgetter("values")
+_privileges_of = attrgetter("role", "roles", "function_role")
 _IN_DOCUMENT, _NOT_STORED = -1, -2  # The slots of names that are not in `Doc.values`.
 
 
@@ -97,30 +99,38 @@ def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> "
     return IndexScan(rt, reader, coll, at, _NO_FIELDS, ())
 
 
-def count_rows(rt: Runtime, reader: Context, blocks: Iterator[int], row_steps: int) -> int:
-    """Return the total size of `blocks`, and charge `row_steps` for each of their rows."""
-    total = 0
-    counted = counts_reads(rt, reader)
-    for count in blocks:
-        total += count
-        rt.reads += count
-        rt.own_reads += count * counted
-        rt.charge(count * row_steps)
-        rt.charge_bytes_read()
-    return total
+class Scan:
+    """The common part of both kinds of scan. It implements `state.Scan`.
 
+    `is_counted` means that its documents count as `Runtime.own_reads`.
+    """
 
-class _Scan:
-    """The common part of both kinds of scan. It implements `state.Scan`."""
-
-    __slots__ = ("_base_at", "_slots", "at", "coll", "epoch", "reader")
+    __slots__ = ("_base_at", "_slots", "at", "coll", "epoch", "is_counted", "reader")
 
     def __init__(self, rt: Runtime, reader: Context, coll: int, at: int | None) -> None:
         self.epoch, self.at = rt.epoch, at
         self.reader = reader
         self.coll = coll
+        self.is_counted = counts_reads(rt, reader)
         self._base_at = rt.base_at
         self._slots: dict[str, int] = {}  # The position in `Doc.values` of each name used so far.
+
+    def serves(self, rt: Runtime, doc_at: int | None) -> bool:
+        """Return whether a read now would find the same version of a document of this scan.
+
+        `doc_at` is the read time that the document retains. Unlike `is_current`, this accepts
+        another context that may read at least what `reader` may, as that of a computed field can.
+        """
+        at = rt.at if doc_at is None else doc_at
+        if rt.epoch != self.epoch or at is not self.at or rt.base_at is not self._base_at:
+            return False
+        context = rt.context
+        reader = self.reader
+        if context is reader:
+            return True
+        if type(at) is ReadTime or rt.past_snapshot is not None:
+            return False  # The context that chose the time must be able to read it too.
+        return context.role in SERVER_ROLES or _privileges_of(context) == _privileges_of(reader)
 
     def is_current(self, rt: Runtime) -> bool:
         return (
@@ -152,9 +162,28 @@ class _Scan:
     def load(self, rt: Runtime, doc: Doc) -> Document | None:
         raise NotImplementedError
 
-    def column(self, block: RowBlock, name: str, places: Sequence[int]) -> list[Value] | None:
-        """Return the stored field `name` for some rows of a block, as `RowBlock.field` does."""
-        return block.field(name, places)
+    def column(
+        self,
+        rt: Runtime,  # noqa: ARG002
+        block: Any,
+        name: str,
+        places: Sequence[int],
+        terms: Sequence[Sequence[Value]] | None,  # noqa: ARG002
+    ) -> list[Value] | None:
+        """Return the stored field `name` for some rows of a block, or None if they are too large.
+
+        `terms` has the terms of each row of the block, unless they are those of this scan.
+        """
+        found: list[Value] | None = block.field(name, places)
+        return found
+
+    def covers(self, name: str) -> bool:  # noqa: ARG002
+        """Return whether the scan knows the stored field `name` without reading a document."""
+        return False
+
+    def covered(self, docs: Sequence[Doc], name: str) -> list[Value]:
+        """Return a field that the scan `covers`, for some of its documents."""
+        raise NotImplementedError
 
     def _find_slot(self, name: str) -> int:
         raise NotImplementedError
@@ -164,7 +193,7 @@ class _Scan:
         raise NotImplementedError
 
 
-class CollectionScan(_Scan):
+class CollectionScan(Scan):
     """A scan of documents. It learns which fields the query uses from its first documents."""
 
     __slots__ = ("_decode", "_loaded_count", "_names", "_rows")
@@ -182,7 +211,7 @@ class CollectionScan(_Scan):
         """Yield each document, which retains the read time `doc_at`, and its ID."""
         coll = self.coll
         view = rt.view
-        counted = counts_reads(rt, self.reader)
+        counted = self.is_counted
         for doc_id, row in self._rows:
             rt.steps_left -= ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -215,10 +244,10 @@ class CollectionScan(_Scan):
         return values
 
 
-class IndexScan(_Scan):
+class IndexScan(Scan):
     """A scan of an index. It reads a document only for a field that the index does not cover."""
 
-    __slots__ = ("_exact_terms", "_index", "_rows", "_terms")
+    __slots__ = ("_documents", "_exact_terms", "_index", "_rows", "_terms")
 
     def __init__(
         self,
@@ -233,6 +262,7 @@ class IndexScan(_Scan):
         self._index = index
         self._terms = terms
         self._exact_terms = _EXACT_TERMS_AFTER_WRITE if rt.writes else _EXACT_TERMS
+        self._documents: DocumentLookup | None = None
         self._rows: DocumentRows | None = None  # It decodes the rows that a block has read.
 
     def elements(
@@ -242,7 +272,7 @@ class IndexScan(_Scan):
         coll = self.coll
         view = rt.view
         reader = self.reader
-        counted = counts_reads(rt, reader)
+        counted = self.is_counted
         for doc_id, values in rows:
             rt.steps_left -= INDEX_ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -255,65 +285,10 @@ class IndexScan(_Scan):
 
     def document(self, rt: Runtime, doc_id: int, values: list[Any], doc_at: int | None) -> Doc:
         """Return the document of one entry, and count its read. The caller has charged for it."""
-        counted = counts_reads(rt, self.reader)
+        counted = self.is_counted
         rt.reads += 1
         rt.own_reads += counted
         return Doc(self.coll, doc_id, doc_at, self.reader, self, counted, None, values)
-
-    def leading(
-        self, rt: Runtime, rows: IndexRows, doc_at: int | None, count: int
-    ) -> list[tuple[Doc, list[Any]]]:
-        """Return the first `count` results of `elements`, which are read in blocks."""
-        coll = self.coll
-        reader = self.reader
-        found = list[tuple[Doc, list[Any]]]()
-        counted = counts_reads(rt, reader)
-        for ids, covered in rows.first(count):
-            rt.charge(len(ids) * INDEX_ROW_STEPS)
-            rt.charge_bytes_read()
-            rt.reads += len(ids)
-            rt.own_reads += len(ids) * counted
-            found += [
-                (Doc(coll, doc_id, doc_at, reader, self, counted, None, values), [values, doc_id])
-                for doc_id, values in zip(ids, covered, strict=True)
-            ]
-        return found
-
-    def load_all(self, rt: Runtime, docs: Sequence[Doc]) -> None:
-        """Do what `load` does for most of `docs`, in blocks."""
-        unread = {doc.id: doc for doc in docs if doc.version is None and doc.row is None}
-        if len(unread) < BATCH_MIN or self.at is not None:
-            return
-        for documents in rt.view.rows(self.coll).fetch(list(unread)):
-            rt.charge_bytes_read()
-            for document in documents:
-                doc = unread[document.id]
-                doc.version, doc.epoch, doc.version_at = document, self.epoch, None
-
-    def columns(
-        self, rt: Runtime, docs: Sequence[Doc], names: Sequence[str]
-    ) -> list[list[Any]] | None:
-        """Return the result of `field` for each of the stored fields `names` and each document."""
-        slots = list(map(self._find_slot, names))
-        count = len(self._index.values)
-        if _IN_DOCUMENT in slots:
-            self.load_all(rt, docs)
-            versions: list[Any] = [doc.version or self.load(rt, doc) for doc in docs]
-            if not all(versions):
-                return None
-        columns = []
-        for name, slot in zip(names, slots, strict=True):
-            column: list[Any]
-            if slot == _IN_DOCUMENT:
-                column = list(map(dict.get, map(_data_of, versions), repeat(name)))
-            elif slot < count:
-                column = list(map(itemgetter(slot), map(_values_of, docs)))
-            else:
-                column = [self._terms[slot - count]] * len(docs)
-            if not CONVERTED.isdisjoint(map(type, column)):
-                column = list(map(from_stored, column, repeat(rt), map(_time_of, docs)))
-            columns.append(column)
-        return columns
 
     def load(self, rt: Runtime, doc: Doc) -> Document | None:
         if doc.row is None:
@@ -325,20 +300,43 @@ class IndexScan(_Scan):
         rt.charge_bytes_read()
         return document
 
-    def uncovered(self, names: Sequence[str]) -> list[str]:
-        """Return the stored fields among `names` that only a document has."""
-        return [name for name in names if self._find_slot(name) == _IN_DOCUMENT]
-
-    def column(self, block: Any, name: str, places: Sequence[int]) -> list[Value] | None:
+    def column(
+        self,
+        rt: Runtime,
+        block: Any,
+        name: str,
+        places: Sequence[int],
+        terms: Sequence[Sequence[Value]] | None,
+    ) -> list[Value] | None:
         slot = self._find_slot(name)
         count = len(self._index.values)
         if slot == _IN_DOCUMENT:
-            return super().column(block, name, places)
-        return (
-            block.covered(slot, places)
-            if slot < count
-            else [self._terms[slot - count]] * len(places)
-        )
+            self._documents = self._documents or rt.view.documents(self.coll, at=self.at)
+            found: list[Value] | None = block.field(self._documents, name, places)
+            return found
+        if slot < count:
+            return list(map(itemgetter(slot), block.values(places)))
+        if terms is None:
+            return [self._terms[slot - count]] * len(places)
+        return [terms[place][slot - count] for place in places]
+
+    def restrict_terms(self, lookups: Sequence[Sequence[Value]]) -> None:
+        """Serve a field from the terms only if its type is the same in all of these lookups."""
+        kinds = [set(map(type, column)) for column in zip(*lookups, strict=True)]
+        mixed = set().union(*[one for one in kinds if len(one) > 1])
+        self._exact_terms -= mixed
+
+    def covers(self, name: str) -> bool:
+        return self._find_slot(name) != _IN_DOCUMENT
+
+    def covered(self, docs: Sequence[Doc], name: str) -> list[Value]:
+        slot = self._find_slot(name)
+        known = list(map(_values_of, docs))
+        if slot >= min(map(len, known)):
+            known = [
+                doc.values if slot < len(doc.values) else self._decode_values(doc) for doc in docs
+            ]
+        return list(map(itemgetter(slot), known))
 
     def _find_slot(self, name: str) -> int:
         path = Path((name,))
@@ -354,14 +352,6 @@ class IndexScan(_Scan):
     def _decode_values(self, doc: Doc) -> Sequence[Value]:
         values = doc.values = (*doc.values, *self._terms)
         return values
-
-
-def index_scan_of(rt: Runtime, items: Sequence[Any]) -> IndexScan | None:
-    """Return the current scan that has found all `items`, if they are worth reading together."""
-    if len(items) < BATCH_MIN or rt.hints is not None or set(map(type, items)) != {Doc}:
-        return None
-    scan, *others = set(map(_scan_of, items))
-    return scan if type(scan) is IndexScan and not others and scan.is_current(rt) else None
 
 
 def is_stored_field(rt: Runtime, coll: int, name: str) -> bool:

@@ -17,6 +17,8 @@ A set's `at` is the timestamp of the `at(t)` expression in which it was created.
 uses the snapshot in effect when it is read. `size` is its page size. The sets that read documents
 select them with the privileges of their `author` (see `Runtime.context_for`).
 
+A set is never changed. Its class is not frozen, because that would triple the time to create it.
+
 Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for index sets, or for
 the inner sets of `flatMap`.
 """
@@ -24,12 +26,10 @@ the inner sets of `flatMap`.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import islice
 from operator import length_hint
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor import scans
 from faunadb.fql.executor.aggregates import (
     Aggregate,
     Column,
@@ -37,22 +37,28 @@ from faunadb.fql.executor.aggregates import (
     Report,
     aggregate_groups,
 )
-from faunadb.fql.executor.blocks import (
+from faunadb.fql.executor.batches.control import batched
+from faunadb.fql.executor.batches.filters import Where, authorized
+from faunadb.fql.executor.batches.operators import (
     BlockScan,
-    Stage,
-    batches,
-    block_scan,
-    count_blocks,
-    even_columns,
-    fields_of,
-    read_predicates,
+    Chain,
+    Demand,
+    Drop,
+    Evaluated,
+    Map,
+    Numbered,
+    Observed,
+    Operator,
+    Rows,
+    Wanted,
+    batches_of,
+    evaluated,
+    open_set,
 )
 from faunadb.fql.executor.scans import (
-    COUNTED_ENTRY_STEPS,
     CollectionScan,
     IndexScan,
     authorized_entries,
-    count_rows,
     is_unrestricted,
     report_authorized,
     uncovered_scan,
@@ -65,6 +71,7 @@ from faunadb.fql.executor.sorting import (
     Batches,
     Cutoff,
     Orderings,
+    Row,
     first_rows,
     key_functions,
     keyed_rows,
@@ -77,9 +84,18 @@ from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
-from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Runtime, SetValue
-from faunadb.fql.runtime.view import Document, DocumentRows, EntryBlock, IndexRows, RowBlock
-from faunadb.model.schema import Bound, IndexDefinition
+from faunadb.fql.runtime.state import (
+    ELEMENTS_MAX,
+    PAGE_SIZE,
+    READ,
+    Context,
+    Doc,
+    Runtime,
+    SetValue,
+    SortedRead,
+)
+from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows
+from faunadb.model.schema import USER_COLLECTION_MIN, Bound, IndexDefinition
 
 LOOKUP_STEPS = 5  # Opening one of the index lookups of a plan.
 Elements = Iterator[tuple[Any, Any]]
@@ -102,24 +118,7 @@ def _charge_row(rt: Runtime) -> None:
     rt.charge_bytes_read()
 
 
-def _scan_in_blocks(
-    rt: Runtime, source: "AllSet | IndexSet", after: Any, stages: Sequence[Stage]
-) -> BlockScan | None:
-    """Return the block scan of a set that reads documents, unless a plan replaces that set."""
-    role = read_predicates(rt, rt.context_for(source.author), source.coll, read_time(rt, source.at))
-    if role and isinstance(source, IndexSet) and source.is_granted(rt):
-        role = []
-    if role is None or (fields := fields_of(rt, source.coll, [*role, *stages])) is None:
-        return None
-    if role and rt.planner.filtered(rt, source) is not source:
-        return None
-    if (opened := source.open_blocks(rt, after, fields, has_role=bool(role))) is None:
-        return None
-    scan, blocks = opened
-    return BlockScan(scan, blocks, stages, doc_at=source.at, after=after, role=role)
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class AllSet(SetValue):
     """The documents of one collection in ID order, from `lower` to `upper` inclusive."""
 
@@ -142,7 +141,7 @@ class AllSet(SetValue):
         if opened is None:
             return iter(())
         rows, reader, at = opened
-        operation = "scan" if self.lower is None and self.upper is None else "id range"
+        operation = self._operation
         if is_unrestricted(rt, reader, self.coll, at):
             found = CollectionScan(rt, reader, self.coll, at, rows).elements(rt, self.at)
             return rt.report(operation, self, None, found)
@@ -151,37 +150,20 @@ class AllSet(SetValue):
         read = partial(self._authorized, rt, rows.document, reader, at)
         return report_authorized(rt, operation, self, None, rows, read)
 
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
-        if (scan := _scan_in_blocks(rt, self, after, stages)) is not None:
-            rt.report("block scan", self)
-        return scan
-
-    def open_blocks(
-        self, rt: Runtime, after: Any, fields: Sequence[str], *, has_role: bool = False
-    ) -> tuple[CollectionScan, Iterator[RowBlock]] | None:
-        """Return a scan and its blocks with `fields`, or None if it cannot be read in blocks.
-
-        The reader must be allowed to read every row, unless `has_role` promises that the caller
-        applies its `read_predicates`.
-        """
-        if (opened := self._open(rt, after)) is None:
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        if self.coll < USER_COLLECTION_MIN or (opened := self._open(rt, after)) is None:
             return None
         rows, reader, at = opened
-        is_allowed = has_role or is_unrestricted(rt, reader, self.coll, at)
-        blocks = rows.blocks(fields) if is_allowed else None
-        return None if blocks is None else (CollectionScan(rt, reader, self.coll, at, rows), blocks)
+        is_readable = is_unrestricted(rt, reader, self.coll, at)
+        if not is_readable and (planned := rt.planner.filtered(rt, self)) is not self:
+            return open_set(rt, planned, after, demand)
+        scan = CollectionScan(rt, reader, self.coll, at, rows)
+        found = BlockScan(rt, scan, rows.blocks, self.at, demand, is_readable=is_readable)
+        return authorized(rt, found, scan, (self._operation, self, None), is_readable=is_readable)
 
-    def count(self, rt: Runtime) -> int:
-        if (scan := block_scan(rt, self, None)) is not None:
-            return count_blocks(rt, self, scan)
-        opened = self._open(rt, None)
-        if opened is None:
-            return 0
-        rows, reader, at = opened
-        if rt.explained is None and is_unrestricted(rt, reader, self.coll, at):
-            rt.report("scan", self)
-            return count_rows(rt, reader, rows.counts(), ROW_STEPS + 1)
-        return SetValue.count(self, rt)
+    @property
+    def _operation(self) -> str:
+        return "scan" if self.lower is None and self.upper is None else "id range"
 
     def _open(self, rt: Runtime, after: Any) -> tuple[DocumentRows, Context, int | None] | None:
         """Return the rows, their reader and the read time, or None if none can be readable."""
@@ -224,7 +206,7 @@ class AllSet(SetValue):
         return replace(self, backward=True)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class IndexSet(SetValue):
     """The documents that match `terms` in one index, in index order."""
 
@@ -260,7 +242,7 @@ class IndexSet(SetValue):
                 authorized_entries, rt, coll=self.coll, doc_at=self.at, reader=reader, at=at
             )
             found = report_authorized(rt, "index", self, definition, rows, read)
-        return found if rt.hints is None else self._with_hints(rt, found, reader)
+        return found if rt.hints is None else self._recorded(rt, found)
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
         if rt.in_predicate or not self._is_plain(rt):
@@ -273,48 +255,40 @@ class IndexSet(SetValue):
         (element,) = scan.elements(rt, [entry], self.at)
         return element
 
-    def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
-        if count < scans.BATCH_MIN or rt.in_predicate or not self._is_plain(rt):
-            return SetValue.leading(self, rt, after, count)
-        definition, rows, reader, at = self._open(rt, after)
-        rt.report("index", self, definition)
-        scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
-        return scan.leading(rt, rows, self.at, count)
-
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
-        return _scan_in_blocks(rt, self, after, stages)
-
-    def open_blocks(
-        self, rt: Runtime, after: Any, fields: Sequence[str], *, has_role: bool = False
-    ) -> tuple[IndexScan, Iterator[EntryBlock]] | None:
-        """Return a scan and its blocks, as `AllSet.open_blocks` does."""
-        if rt.in_predicate:
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        if self.coll < USER_COLLECTION_MIN or (rt.in_predicate and demand is not Demand.COUNT):
             return None  # Predicates share the results of `elements`.
         definition, rows, reader, at = self._open(rt, after)
-        if has_role:  # A read predicate judges the document, and not its entry.
-            scan = uncovered_scan(rt, reader, self.coll, at)
-        elif is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt):
+        is_readable = is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
+        if is_readable:
             scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
+        elif (planned := rt.planner.filtered(rt, self)) is not self:
+            return self.with_hints(rt, open_set(rt, planned, after, demand))
         else:
-            return None
-        documents = rt.view.rows(self.coll).lookup(scan.uncovered(fields))
-        if documents is None or (blocks := rows.blocks(documents)) is None:
-            return None
-        rt.report("index", self, definition)
-        return scan, blocks
+            scan = uncovered_scan(rt, reader, self.coll, at)  # A predicate judges the document.
+        found = BlockScan(rt, scan, rows.blocks, self.at, demand, is_readable=is_readable)
+        report = "index", self, definition
+        return self.with_hints(rt, authorized(rt, found, scan, report, is_readable=is_readable))
 
-    def count(self, rt: Runtime) -> int:
-        if rt.in_predicate and rt.predicates:
-            return int(rt.predicates.count(rt, self, partial(self._count, rt)))
-        return self._count(rt)
+    def is_empty(self, rt: Runtime) -> bool:
+        """Return whether a lookup that its reader may read in full has no entry."""
+        definition, rows, _, _ = self._open(rt, None)
+        if is_empty := rows.first_entry() is None:
+            rt.report("index", self, definition)
+        return is_empty
 
-    def _count(self, rt: Runtime) -> int:
-        if not self._is_plain(rt):
-            scan = block_scan(rt, self, None)
-            return SetValue.count(self, rt) if scan is None else count_blocks(rt, self, scan)
-        definition, rows, reader, _ = self._open(rt, None)
-        rt.report("index", self, definition)
-        return count_rows(rt, reader, rows.counts(), COUNTED_ENTRY_STEPS)
+    def with_hints(self, rt: Runtime, found: Operator) -> Operator:
+        """Record the documents that this set returns, if the caller has asked for hints."""
+        if rt.hints is None:
+            return found
+        return Observed(found, lambda column: self.on_results(rt, column.values()))
+
+    def on_results(self, rt: Runtime, docs: Iterable[Doc]) -> None:
+        if rt.hints is not None and (
+            rt.exact_stats or not rt.context_for(self.author).function_role
+        ):
+            for doc in docs:
+                rt.hints.on_index_result(self, doc)
 
     def _is_plain(self, rt: Runtime) -> bool:
         """Return whether neither a read predicate nor a hint needs to see each document."""
@@ -358,12 +332,10 @@ class IndexSet(SetValue):
         resume_after = Bound(tuple(after[0]), after[1], exclusive=True)
         return (self.lower, resume_after) if self.backward else (resume_after, self.upper)
 
-    def _with_hints(self, rt: Runtime, found: Elements, reader: Context) -> Elements:
-        reports_hints = rt.exact_stats or not reader.function_role
-        for doc, position in found:
-            if rt.hints is not None and reports_hints:
-                rt.hints.on_index_result(self, doc)
-            yield doc, position
+    def _recorded(self, rt: Runtime, found: Elements) -> Elements:
+        for element in found:
+            self.on_results(rt, element[:1])
+            yield element
 
     def definition(self, rt: Runtime) -> IndexDefinition | None:
         coll = rt.schema.collections.get(self.coll)
@@ -373,7 +345,7 @@ class IndexSet(SetValue):
         return replace(self, backward=True)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class ArraySet(SetValue):
     tag = "array"
     items: list[Any]
@@ -390,7 +362,7 @@ class ArraySet(SetValue):
         return replace(self, items=self.items[::-1])
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class SingleSet(SetValue):
     """`Set.single(value)`. Unlike an `ArraySet`, it can be an event source."""
 
@@ -408,7 +380,7 @@ class SingleSet(SetValue):
         return self
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class SequenceSet(SetValue):
     tag = "sequence"
     start: int
@@ -427,7 +399,7 @@ class SequenceSet(SetValue):
         return replace(self, backward=not self.backward)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class WhereSet(SetValue):
     tag = "where"
     source: SetValue
@@ -441,14 +413,13 @@ class WhereSet(SetValue):
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
         planned = rt.planner.filtered(rt, self)
-        return next(self._matches(rt, None), None) if planned is self else planned.first_element(rt)
+        return batched(rt, self._first_match, rt) if planned is self else planned.first_element(rt)
+
+    def _first_match(self, rt: Runtime) -> tuple[Any, Any] | None:
+        batch = self.matches(rt, None, Demand.SOME).next(rt, 1)
+        return None if batch is None else (*batch.column.values(), batch.position(0))
 
     def _matches(self, rt: Runtime, after: Any) -> Elements:
-        if (scan := block_scan(rt, self, after)) is not None:
-            yield from scan.elements(rt)
-            if scan.is_finished:
-                return
-            after = scan.position
         function = self.function
         at = self.at
         for element in self.source.elements(rt, after):
@@ -460,25 +431,21 @@ class WhereSet(SetValue):
             elif rt.hints is not None:
                 rt.hints.on_rejection(function)
 
-    def count(self, rt: Runtime) -> int:
-        planned = rt.planner.filtered(rt, self, is_unordered=True)
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        planned = rt.planner.filtered(rt, self)
         if planned is not self:
-            return planned.count(rt)
-        scan = block_scan(rt, self, None)
-        return SetValue.count(self, rt) if scan is None else count_blocks(rt, self, scan)
+            return open_set(rt, planned, after, demand)
+        return self.matches(rt, after, demand)
 
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
-        if (planned := rt.planner.filtered(rt, self)) is not self:
-            return planned.block_scan(rt, after, stages)
-        return block_scan(
-            rt, self.source, after, [Stage(self.tag, self.function, self.at), *stages]
-        )
+    def matches(self, rt: Runtime, after: Any, demand: Demand) -> Where:
+        """Return the operator that tests each element of the source."""
+        return Where(open_set(rt, self.source, after, demand.with_values), self.function, self.at)
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class MapSet(SetValue):
     tag = "map"
     source: SetValue
@@ -487,24 +454,17 @@ class MapSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        if (scan := block_scan(rt, self, after)) is not None:
-            yield from scan.elements(rt)
-            if scan.is_finished:
-                return
-            after = scan.position
         for value, position in self.source.elements(rt, after):
             yield call_set_callback(rt, self.function, (value,), self.at), position
 
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
-        return block_scan(
-            rt, self.source, after, [Stage(self.tag, self.function, self.at), *stages]
-        )
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        return Map(open_set(rt, self.source, after, demand.with_values), self.function, self.at)
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class FlatMapSet(SetValue):
     tag = "flatMap"
     source: SetValue
@@ -521,9 +481,24 @@ class FlatMapSet(SetValue):
             outer = position
             inner = None
 
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        if demand is Demand.SOME or after is not None:
+            return None  # One inner set may be enough, so the source is read by row.
+        return Rows(self._whole(rt))
+
+    def _whole(self, rt: Runtime) -> Elements:
+        outer = None
+        for (parts,), batch in _evaluated(rt, self.source, (self.function,), self.at):
+            for place, part in enumerate(parts):
+                for item, position in self._checked(rt, part).elements(rt, None):
+                    yield item, [outer, position]
+                outer = batch.position(place)
+
     def part(self, rt: Runtime, value: Any) -> SetValue:
         """Return the inner set for one element of the source."""
-        part = call_set_callback(rt, self.function, (value,), self.at)
+        return self._checked(rt, call_set_callback(rt, self.function, (value,), self.at))
+
+    def _checked(self, rt: Runtime, part: Any) -> SetValue:
         if not isinstance(part, SetValue):
             raise add_callback_frame(type_mismatch("Set<Any>", type_name(part)), self.function)
         return reversed_set(rt, part) if self.backward else part
@@ -532,7 +507,7 @@ class FlatMapSet(SetValue):
         return replace(self, source=self.source.reverse(), backward=True)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class ConcatSet(SetValue):
     tag = "concat"
     first: SetValue
@@ -550,11 +525,22 @@ class ConcatSet(SetValue):
                 yield item, [number, position]
             inner = None
 
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        rt.charge(1)
+        side, inner = (0, None) if after is None else after
+
+        def part(number: int) -> Operator:
+            source = self.second if number else self.first
+            found = open_set(rt, source, inner if number == side else None, demand.with_values)
+            return Numbered(found, lambda _, position: [number, position])
+
+        return Chain(map(part, range(side, 2)))
+
     def reverse(self) -> SetValue:
         return replace(self, first=self.second.reverse(), second=self.first.reverse())
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class TakeSet(SetValue):
     tag = "take"
     source: SetValue
@@ -572,18 +558,18 @@ class TakeSet(SetValue):
             if taken >= self.limit:
                 return
 
-    def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:  # noqa: ARG002
         taken, inner = (0, None) if after is None else after
         if (left := self.limit - taken) <= 0:
-            return []
-        found = head(self.source, left, inner).leading(rt, inner, min(count, left))
-        return [(item, [n, position]) for n, (item, position) in enumerate(found, taken + 1)]
+            return None
+        found = open_set(rt, head(self.source, left, inner), inner, Demand.SOME)
+        return Numbered(found, lambda number, position: [taken + number, position], left)
 
     def reverse(self) -> SetValue:
         return ReverseSet(self, self.at, self.size)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class DropSet(SetValue):
     tag = "drop"
     source: SetValue
@@ -599,11 +585,15 @@ class DropSet(SetValue):
             else:
                 yield item, position
 
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        found = open_set(rt, self.source, after, demand.with_values)
+        return Drop(found, self.amount if after is None else 0)
+
     def reverse(self) -> SetValue:
         return ReverseSet(self, self.at, self.size)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class ReverseSet(SetValue):
     """The reverse of a set that must be read in full to reverse it (at most 16,000 elements)."""
 
@@ -621,7 +611,7 @@ class ReverseSet(SetValue):
         return self.source
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class DistinctSet(SetValue):
     """The distinct elements of a set, sorted by the total order. `reverse` has no effect."""
 
@@ -631,10 +621,10 @@ class DistinctSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        return ArraySet(ordered(rt, self._unsorted(rt), BY_VALUE, None)).elements(rt, after)
+        return ArraySet(ordered(rt, self.unsorted(rt), BY_VALUE, None)).elements(rt, after)
 
-    def count(self, rt: Runtime) -> int:
-        return len(self._unsorted(rt))
+    def unsorted(self, rt: Runtime) -> list[Any]:
+        return batched(rt, self._unsorted, rt)
 
     def _unsorted(self, rt: Runtime) -> list[Any]:
         found = DistinctValues()
@@ -649,7 +639,7 @@ class DistinctSet(SetValue):
         return self
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class GroupSet(SetValue):
     """An object for each result of the function `key`, sorted by that result."""
 
@@ -663,16 +653,19 @@ class GroupSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         report = Report(self.tag, self.key, self.aggregates, self.at)
-        columns = even_columns(batches(rt, self.source, report.functions, self.at))
-        scan = partial(aggregate_groups, rt, self.key, self.aggregates, columns)
+        scan = partial(batched, rt, self._scan, rt, report)
         groups = rt.planner.aggregated(rt, self.source, report, scan)
         return ArraySet(groups[::-1] if self.backward else groups).elements(rt, after)
+
+    def _scan(self, rt: Runtime, report: Report) -> list[dict[str, Any]]:
+        found = _evaluated(rt, self.source, report.functions, self.at)
+        return aggregate_groups(rt, self.key, self.aggregates, (one.columns for one in found))
 
     def reverse(self) -> SetValue:
         return replace(self, backward=not self.backward)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class OrderSet(SetValue):
     """A set that is sorted when it is read, with one pass over its source for each 16,000 elements.
 
@@ -688,30 +681,47 @@ class OrderSet(SetValue):
     needed: int | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        is_finished, after = yield from rt.planner.sorted(rt, self, after)
-        if is_finished:
-            return
-        orderings = self.orderings or BY_VALUE
+        yield from self._from(rt, rt.planner.sorted(rt, self, after), after, None)
+
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        planned = rt.planner.sorted(rt, self, after)
+        found = planned and planned.operator(after, demand)
+        wanted = Wanted()
+        return found or Rows(self._from(rt, planned, after, wanted), wanted)
+
+    def _from(
+        self, rt: Runtime, planned: SortedRead | None, after: Any, wanted: Wanted | None
+    ) -> Elements:
+        """Yield the elements of `planned` for as long as they are in order, and sort the rest."""
+        if planned is not None:
+            is_finished, after = yield from planned.elements(after, wanted)
+            if is_finished:
+                return
         left = self.needed
-        rt.report("sort", function=orderings[0][0])
-        cutoff = Cutoff(orderings)
-
-        def read(position: Any) -> Batches:
-            found = batches(rt, self.source, key_functions(orderings), self.at, position)
-            return keyed_rows(rt, found, cutoff)
-
+        rt.report("sort", function=(self.orderings or BY_VALUE)[0][0])
         while left != 0:
             # The largest page reads one element ahead.
             count = ELEMENTS_MAX + 1 if left is None else min(left, ELEMENTS_MAX + 1)
-            cutoff.count = count if after is None else None
-            found = read(None) if after is None else rows_after(read, orderings, *after[1:])
-            rows = first_rows(found, orderings, count, cutoff)
+            rows = batched(rt, self._first_rows, rt, count, after)
             for offset, row in enumerate(rows, 1 if after is None else after[0] + 1):
                 after = [offset, row[KEYS], row[POSITION]]
                 yield row[ELEMENT], after
             if len(rows) < count:
                 return
             left = None if left is None else left - count
+
+    def _first_rows(self, rt: Runtime, count: int, after: Any) -> list[Row]:
+        """Return the `count` rows that follow `after`, from one pass over the source."""
+        orderings = self.orderings or BY_VALUE
+        cutoff = Cutoff(orderings)
+        cutoff.count = count if after is None else None
+
+        def read(position: Any) -> Batches:
+            found = _evaluated(rt, self.source, key_functions(orderings), self.at, position)
+            return keyed_rows(rt, found, cutoff)
+
+        found = read(None) if after is None else rows_after(read, orderings, *after[1:])
+        return first_rows(found, orderings, count, cutoff)
 
     def reverse(self) -> SetValue:
         flipped = tuple(
@@ -766,16 +776,40 @@ def parts_of(source: SetValue) -> dict[str, SetValue]:
 
 def read_all(rt: Runtime, source: SetValue) -> list[Any]:
     """Return all elements. Raises `value_too_large` if there are more than 16,000."""
-    if type(source).leading is SetValue.leading:  # Do not keep the positions, which can be large.
-        items = [item for item, _ in islice(source.elements(rt, None), ELEMENTS_MAX + 1)]
-    else:
-        items = [item for item, _ in source.leading(rt, None, ELEMENTS_MAX + 1)]
+    items = batched(rt, _first_values, rt, source, ELEMENTS_MAX + 1)
     if len(items) > ELEMENTS_MAX:
         raise _too_many_elements(
             "Read the set in pages with `paginate()`, or narrow it with `where()` or `take()`."
         )
     rt.charge(len(items) >> 3)
     return items
+
+
+def _first_values(rt: Runtime, source: SetValue, count: int) -> list[Any]:
+    items: list[Any] = []
+    for batch in batches_of(rt, open_set(rt, source, None, Demand.WHOLE), count):
+        items += batch.column.values()
+    return items
+
+
+def count_of(rt: Runtime, source: SetValue) -> int:
+    """Return the number of elements."""
+    if type(source) is DistinctSet:
+        return len(source.unsorted(rt))
+    if type(source) is WhereSet:
+        source = rt.planner.filtered(rt, source, is_unordered=True)
+    count = partial(batched, rt, _count, rt, source)
+    if type(source) is IndexSet and rt.in_predicate and rt.predicates:
+        return int(rt.predicates.count(rt, source, count))
+    return count()
+
+
+def _count(rt: Runtime, source: SetValue) -> int:
+    count = 0
+    for batch in batches_of(rt, open_set(rt, source, None, Demand.COUNT)):
+        rt.charge(batch.column.size >> 3)
+        count += batch.column.size
+    return count
 
 
 def _too_many_elements(remedy: str) -> QueryError:
@@ -793,4 +827,10 @@ def values_of(rt: Runtime, source: SetValue, function: Any, at: int | None) -> I
     """Yield the results of `function` in batches, or the elements themselves if it is None."""
     if function is None and type(source) is MapSet:
         return values_of(rt, source.source, source.function, source.at)
-    return (values for (values,) in even_columns(batches(rt, source, (function,), at)))
+    return (one.columns[0] for one in _evaluated(rt, source, (function,), at))
+
+
+def _evaluated(
+    rt: Runtime, source: SetValue, functions: Sequence[Any], at: int | None, after: Any = None
+) -> Iterator[Evaluated]:
+    return evaluated(rt, open_set(rt, source, after, Demand.WHOLE), functions, at)

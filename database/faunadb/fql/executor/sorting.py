@@ -6,10 +6,12 @@ follow the last row of the previous pass, so a cursor needs only that row's keys
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import compress, repeat
 from operator import ge, itemgetter, le
 from typing import Any
 
-from faunadb.fql.executor.blocks import Batch, batches_of
+from faunadb.fql.executor.batches.control import batched
+from faunadb.fql.executor.batches.operators import Evaluated, Rows, evaluated
 from faunadb.fql.runtime.comparison import (
     has_free_sort_keys,
     ranked_sort_key,
@@ -51,10 +53,14 @@ class Cutoff:
 def ordered(rt: Runtime, items: list[Any], orderings: Orderings, at: int | None) -> list[Any]:
     """Return the items in stable sorted order. Without orderings, sort by the values themselves."""
     orderings = orderings or BY_VALUE
-    cutoff = Cutoff(orderings)
-    batches = batches_of(rt, ((item, None) for item in items), key_functions(orderings), at)
-    rows = first_rows(keyed_rows(rt, batches, cutoff), orderings, len(items), cutoff)
-    return [row[ELEMENT] for row in rows]
+
+    def sort() -> list[Row]:
+        cutoff = Cutoff(orderings)
+        source = Rows(zip(items, repeat(None)))
+        batches = evaluated(rt, source, key_functions(orderings), at)
+        return first_rows(keyed_rows(rt, batches, cutoff), orderings, len(items), cutoff)
+
+    return [row[ELEMENT] for row in batched(rt, sort)]
 
 
 def key_functions(orderings: Orderings) -> list[Any]:
@@ -62,19 +68,22 @@ def key_functions(orderings: Orderings) -> list[Any]:
     return [function for function, _ in reversed(orderings)]
 
 
-def keyed_rows(rt: Runtime, batches: Iterable[Batch], cutoff: Cutoff) -> Batches:
+def keyed_rows(rt: Runtime, batches: Iterable[Evaluated], cutoff: Cutoff) -> Batches:
     """Yield the rows that `cutoff` accepts, from batches with the columns of `key_functions`."""
-    for size, columns, element in batches:
+    for columns, batch in batches:
+        size = batch.column.size
         rt.charge(size * KEY_STEPS * len(columns))
         numbers: Sequence[int] = range(size)
         if all(map(has_free_sort_keys, columns)):
             numbers = _candidates(columns[-1], cutoff)
         keys = [[sort_key(rt, column[n]) for n in numbers] for column in reversed(columns)]
-        yield [
-            row_keys + element(number)
-            for number, row_keys in zip(numbers, zip(*keys, strict=True), strict=True)
-            if cutoff.key is None or cutoff.accepts(cutoff.key, row_keys[0])
-        ]
+        if cutoff.key is not None:
+            keep = [cutoff.accepts(cutoff.key, key) for key in keys[0]]
+            numbers = list(compress(numbers, keep))
+            keys = [list(compress(column, keep)) for column in keys]
+        if numbers:
+            elements = batch.column.take(numbers).values()
+            yield list(zip(*keys, elements, map(batch.position, numbers), strict=True))
 
 
 def _candidates(values: list[Any], cutoff: Cutoff) -> Sequence[int]:

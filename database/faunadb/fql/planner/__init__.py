@@ -8,6 +8,9 @@
     choice       the index lookups that are worth trying for some constraints (pure)
     racing       the combination of lookups that take turns (pure)
     reading      the documents that chosen lookups find, in the order of the set that they replace
+    operators    the same documents in batches
+    stages       the operators that only a planned read needs
+    groups       the lookups of a subquery for all rows of a batch
     candidates   the set that replaces a scan, with faster ways to read a single index
     merging      the merge of ordered reads into the order of a sort
     routing      the equalities by which the changes of a subscriber are found

@@ -4,16 +4,22 @@
 """
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any
 
-from faunadb.fql.executor.blocks import BlockScan, Stage, fields_of
-from faunadb.fql.executor.columns import Unusual
-from faunadb.fql.executor.scans import INDEX_ROW_STEPS, CollectionScan, IndexScan
+from faunadb.fql.executor.batches.operators import (
+    Chain,
+    Demand,
+    Numbered,
+    Operator,
+    Rows,
+    open_set,
+)
+from faunadb.fql.executor.scans import INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import (
     LOOKUP_STEPS,
     AllSet,
@@ -23,17 +29,15 @@ from faunadb.fql.executor.sets import (
     charge_lookup,
     read_time,
 )
-from faunadb.fql.planner import reading
-from faunadb.fql.planner.choice import BY_ID, Plan, Race, begins_with_string, is_in_id_order
-from faunadb.fql.planner.constraints import Between, OneOf
+from faunadb.fql.planner.choice import Plan, Race, is_in_id_order
+from faunadb.fql.planner.constraints import OneOf
 from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.operators import PlanOperators, is_plain
 from faunadb.fql.planner.reading import ById, Reading, Source
 from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.state import Runtime, SetValue
-from faunadb.fql.runtime.view import DocumentLookup, EntryBlock, RowBlock
-from faunadb.model.collation import after_prefix, code_unit_key
 from faunadb.model.schema import Bound, IndexDefinition
 from faunadb.model.values import Date, Ref, Time
 
@@ -53,15 +57,12 @@ def with_filters(source: SetValue, filters: Sequence[WhereSet]) -> SetValue:
 
 def lookups_of(scan: AllSet, plan: Plan | None) -> "Lookups | None":
     """Return the lookups of `plan` in place of `scan`, or None if a call could not make them."""
-    if plan is None or plan.index is BY_ID or scan.lower is not None or scan.upper is not None:
+    if plan is None or not is_plain(plan) or scan.lower is not None or scan.upper is not None:
         return None
-    if plan.has_patterns or plan.has_string_range or not plan.is_mergeable:
-        return None
-    if any(None in one.members.values() for one in plan.terms):
+    if plan.has_string_range or any(None in one.members.values() for one in plan.terms):
         return None
     ranges = [(one.terms, one.lower, one.upper) for one in plan.lookups()]
-    may_repeat = plan.lookup_count > 1 and any(path.mva for path in plan.index.terms)
-    return Lookups(scan, plan.index, ranges, is_in_id_order(plan), may_repeat)
+    return Lookups(scan, plan.index, ranges, is_in_id_order(plan), plan.may_repeat)
 
 
 def _index_set(
@@ -85,37 +86,21 @@ def _plan_key(plan: Plan | None) -> tuple[Any, ...] | None:
     return tuple(key) if len(key) == len(used) else None
 
 
-def has_strings(rt: Runtime, fields: Fields, plan: Plan) -> bool:
-    """Return whether the first lookup of `plan` may find a string as its first free value."""
-    strings = Between(plan.index.values[len(plan.prefix)].path, code_unit_key(""), after_prefix(""))
-    terms, _, lower, upper, _ = next(Plan(plan.index, plan.terms, plan.prefix, strings).lookups())
-    rt.charge(LOOKUP_STEPS)
-    probe = rt.view.probe(
-        plan.index, fields.coll.id, at=fields.at, charge=partial(rt.charge, ROW_STEPS)
-    )
-    by_code_unit = begins_with_string(plan.prefix)
-    rows = probe.rows(terms, lower, upper, reverse=False, by_code_unit=by_code_unit)
-    return next(iter(rows), None) is not None
-
-
 @dataclass(slots=True)
 class Planned(SetValue):
-    """The documents that `choice` finds. `start` returns their reading after a position.
-
-    `in_blocks` has these documents and others, with the same positions. A long query filters its
-    blocks instead, which is faster than a long race.
-    """
+    """The documents that `choice` finds. `start` returns their reading after a position."""
 
     start: Callable[[Any], Reading]
     choice: Race
     with_base: bool
-    in_blocks: SetValue | None = None
 
     def elements(self, rt: Runtime, after: Any) -> Elements:  # noqa: ARG002 - `start` has it
         return self.start(after).elements(self.choice, with_base=self.with_base)
 
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
-        return None if self.in_blocks is None else self.in_blocks.block_scan(rt, after, stages)
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        return PlanOperators(rt, self.start, after, self.choice, demand).in_its_order(
+            with_base=self.with_base
+        )
 
 
 @dataclass(slots=True)
@@ -162,7 +147,10 @@ class Lookups(SetValue):
         return found.document(rt, *entry, scan.at), entry[0]
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        streams = [map(_with_id, part.elements(rt, _resume(part, after))) for part in self.sets]
+        return self._merged(rt, self.sets, after)
+
+    def _merged(self, rt: Runtime, sets: Sequence[IndexSet], after: Any) -> Elements:
+        streams = [map(_with_id, part.elements(rt, _resume(part, after))) for part in sets]
         if len(streams) == 1:
             return streams[0]
         if not self.is_in_id_order:
@@ -170,34 +158,19 @@ class Lookups(SetValue):
         merged = heapq.merge(*streams, key=_second, reverse=self.scan.backward)
         return _without_repeats(merged) if self.may_repeat else iter(merged)
 
-    def leading(self, rt: Runtime, after: Any, count: int) -> list[tuple[Any, Any]]:
-        if len(self.ranges) != 1:
-            return SetValue.leading(self, rt, after, count)
-        (part,) = self.sets
-        return [(doc, doc.id) for doc, _ in part.leading(rt, _resume(part, after), count)]
-
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
-        if (opened := _open_blocks(rt, self.scan, after, stages)) is None:
-            return None
-        scan, scanned, documents = opened
-        streams = []
-        for part in self.sets:
-            found = part.open_blocks(rt, _resume(part, after) if self.is_in_id_order else None, ())
-            if found is None:
-                return None
-            streams.append(_id_blocks(rt, found[1]))
-        if self.is_in_id_order:
-            ids = heapq.merge(*map(chain.from_iterable, streams))
-            blocks = documents.blocks(doc_id for doc_id, _ in groupby(ids))
-        else:
-            blocks = _blocks_in_id_order(chain.from_iterable(streams), documents, scanned, after)
-        return BlockScan(scan, blocks, stages, doc_at=self.scan.at, after=after)
-
-    def count(self, rt: Runtime) -> int:
-        if self.may_repeat:
-            return SetValue.count(self, rt)
-        sets = [replace(one, backward=False) if one.backward else one for one in self.sets]
-        return sum([one.count(rt) for one in sets])
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        if rt.in_predicate and demand is not Demand.COUNT:
+            return None  # Predicates share the results of `elements`.
+        sets = self.sets
+        if not self.is_in_id_order or (demand is Demand.COUNT and not self.may_repeat):
+            parts = (open_set(rt, replace(one, backward=False), None, demand) for one in sets)
+            return Chain(parts)
+        if len(sets) > 1:  # A number has two lookups, of which one is usually empty.
+            sets = [one for one in sets if not one.is_empty(rt)]
+        if len(sets) == 1:
+            found = open_set(rt, sets[0], _resume(sets[0], after), demand)
+            return Numbered(found, lambda _, position: position[1])
+        return Rows(self._merged(rt, sets, after))
 
 
 @dataclass(slots=True)
@@ -226,68 +199,17 @@ class Candidates(SetValue):
     def _race(self, rt: Runtime, after: Any) -> Elements:
         return ById(rt, self.source, after).elements(self.choice, with_base=self.with_scan)
 
-    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
-        if self.lookups is not None:
-            return self.lookups.block_scan(rt, after, stages)
-        if not self.source.fields.is_free or any(one.index is BY_ID for one in self.choice.plans()):
-            return None
-        if (opened := _open_blocks(rt, self.scan, after, stages)) is None:
-            return None
-        scan, _, documents = opened
-        entries = ById(rt, self.source, after).entries(self.choice, with_base=self.with_scan)
-        blocks = documents.blocks(doc_id for _, _, doc_id in entries)
-        return BlockScan(scan, blocks, stages, doc_at=self.scan.at, after=after)
-
-
-def _open_blocks(
-    rt: Runtime, scan: AllSet, after: Any, stages: Sequence[Stage]
-) -> tuple[CollectionScan, Iterator[RowBlock], DocumentLookup] | None:
-    """Return `scan.open_blocks` and a reader of documents by ID, or None if either is missing."""
-    if rt.in_predicate or read_time(rt, scan.at) is not None:
-        return None  # A lookup by ID reads the snapshot of the query.
-    fields = fields_of(rt, scan.coll, stages)
-    if not fields or (opened := scan.open_blocks(rt, after, fields)) is None:
-        return None
-    documents = rt.view.rows(scan.coll).lookup(fields)
-    return None if documents is None else (*opened, documents)
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
+        if rt.in_predicate:
+            return None  # Predicates share the results of `elements`.
+        operators = PlanOperators(rt, partial(ById, rt, self.source), after, self.choice, demand)
+        is_unordered = self.is_unordered and after is None
+        return operators.by_id(with_scan=self.with_scan, is_unordered=is_unordered)
 
 
 def _resume(part: IndexSet, after: int | None) -> Any:
     """Return the position of a document in a lookup that is in ID order."""
     return None if after is None else [part.lower.values if part.lower else (), after]
-
-
-def _id_blocks(rt: Runtime, blocks: Iterator[EntryBlock]) -> Iterator[list[int]]:
-    for block in blocks:
-        if not block.is_in_order:
-            raise Unusual
-        block.read(len(block))
-        rt.charge(len(block))
-        rt.charge_bytes_read()
-        yield block.ids(range(len(block)))
-
-
-def _blocks_in_id_order(
-    entries: Iterator[list[int]],
-    documents: DocumentLookup,
-    scanned: Iterator[RowBlock],
-    after: int | None,
-) -> Iterator[RowBlock]:
-    """Let a plan that is not in ID order race with the scan, as `ById` does, but in blocks."""
-    found: list[int] = []
-    scanned_count = 0
-    last = -1 if after is None else after
-    for ids in entries:
-        found += ids
-        if len(found) > reading.SORTED_IDS_MAX:
-            raise Unusual  # `ById` sorts them in several passes.
-        while len(found) >= reading.FIRST_ENTRIES + scanned_count * reading.ENTRIES_PER_TURN:
-            if (block := next(scanned, None)) is None:
-                return
-            yield block
-            scanned_count = scanned_count + len(block)
-            last = block.row(len(block) - 1)[0]
-    yield from documents.blocks(sorted(set(filter(last.__lt__, found))))
 
 
 def leading_values(rt: Runtime, parts: Iterable[IndexSet]) -> list[Any] | None:
@@ -327,7 +249,7 @@ def term_values(
     rt.reads += len(ids)
     rt.own_reads += len(ids) * counts_reads(rt, fields.reader)
     found = []
-    for documents in rt.view.rows(coll).fetch(sorted(ids)):  # A nearby key is faster to find.
+    for documents in rt.view.documents(coll, at=None).fetch(sorted(ids)):
         rt.charge_bytes_read()
         found += [document.data.get(str(name)) for document in documents]
     if len(found) < len(ids) or not _EXACT_TERMS.issuperset(map(type, found)):

@@ -108,6 +108,11 @@ class Plan:
         """Whether it reads only index entries with values that a role takes from the caller."""
         return self.index is BY_ID or any(map(_is_own, self.used))
 
+    @property
+    def may_repeat(self) -> bool:
+        """Whether several of its lookups can find the same document."""
+        return self.lookup_count > 1 and any(path.mva for path in self.index.terms)
+
     def lookups(self) -> Iterator[Lookup]:
         is_whole = len(self.terms) == len(self.index.terms)
         for number, one in enumerate(self.terms) if self.has_patterns else ():

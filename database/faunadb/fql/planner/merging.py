@@ -8,10 +8,20 @@ such entries is sorted in memory.
 
 import heapq
 from collections.abc import Callable, Iterator, Sequence
-from itertools import groupby, islice
+from itertools import chain, groupby, islice, repeat
+from operator import itemgetter
 from typing import Any, NamedTuple
 
-from faunadb.fql.executor.sets import ConcatSet, FlatMapSet, OrderSet
+from faunadb.fql.executor.batches.operators import (
+    Demand,
+    Numbered,
+    Operator,
+    Unusual,
+    Wanted,
+    elements_of,
+    open_set,
+)
+from faunadb.fql.executor.sets import ConcatSet, FlatMapSet, OrderSet, WhereSet
 from faunadb.fql.executor.sorting import KEY_STEPS, Orderings, as_tuples
 from faunadb.fql.planner.choice import Ordering
 from faunadb.fql.planner.racing import Descending
@@ -70,6 +80,7 @@ class SortKeys:
     def __init__(self, rt: Runtime, order: Sequence[Ordering], *, is_written: bool) -> None:
         self._rt = rt
         self._order = order
+        self.count = len(order)
         self._now = Time.from_micros(rt.view.snapshot_ts) if is_written else None
 
     def of(self, values: Sequence[Value], *, is_copy: bool) -> tuple[tuple[Any, ...], Any]:
@@ -98,6 +109,22 @@ class SortKeys:
                 run = (*keys, kind)
             keys.append(key)
         return tuple(keys), run
+
+    def tie_keys(self, entries: list[list[Value]], column: int, *, by_code_unit: bool) -> list[Any]:
+        """Return keys that are equal for those consecutive index entries that sort alike.
+
+        `column` is the first value to sort by. Raises `Unusual` unless all entries are in place.
+        """
+        end = column + len(self._order)
+        columns = [list(map(itemgetter(number), entries)) for number in range(column, end)]
+        kinds = set(map(type, chain.from_iterable(columns)))
+        if by_code_unit and (end == 1 or all(type(values[0]) is str for values in entries)):
+            kinds.discard(str)
+        if self._now is not None or not kinds <= _ORDERED_ALIKE:
+            raise Unusual
+        if float in kinds or bool in kinds:  # Python has other rules for their equality.
+            columns = [list(map(sort_key, repeat(self._rt), values)) for values in columns]
+        return columns[0] if len(columns) == 1 else list(zip(*columns, strict=True))
 
     def is_late(self, value: Value) -> bool:
         """Return whether `value` is among the times where an index misplaces pending ones."""
@@ -140,12 +167,11 @@ class IndexRead(NamedTuple):
     """How to sort a set with the positions of an index, whose values follow a sort order.
 
     Documents that sort alike keep the order in which they are read, or the opposite one if
-    `is_reversed`. `column` is set if the set replaces a scan, and is the first value to sort by.
+    `is_reversed`.
     """
 
     keys: SortKeys
     is_reversed: bool
-    column: int | None = None
 
 
 class Part(NamedTuple):
@@ -175,6 +201,7 @@ class Merge:
         at: int | None,
         parts: Sequence[Part],
     ) -> None:
+        self.mapper: Any = None  # If set, the elements are its results for the documents.
         self._rt = rt
         self._keys = SortKeys(rt, order, is_written=False)
         self._at = at
@@ -186,7 +213,7 @@ class Merge:
     def first_value(self, function: Any, scan: Callable[[], Any]) -> Any:
         """Return the first result of the sort's `function` except null. `scan` is the fallback."""
         try:
-            for _, doc, _ in self._merged():
+            for _, doc, _ in self._merged(None):
                 value = call_set_callback(self._rt, function, (doc,), self._at)
                 if value is not None or not self._descending:
                     return value
@@ -194,10 +221,26 @@ class Merge:
             return scan()
         return None
 
-    def elements(self, after: Any, mapper: Any) -> SortedPrefix:
-        """Yield the documents after a position, or the results of `mapper` if it is not None."""
+    def operator(self, after: Any, demand: Demand) -> Operator | None:
         rt = self._rt
-        rows = self._merged()
+        if len(self._parts) != 1 or self.mapper or self._collated:
+            return None
+        ((source, index_read, outer),) = self._parts
+        if index_read or outer:
+            return None
+        found = open_set(rt, source, None, demand.with_values)
+        offset = 0
+        if after is not None:
+            first = found.next(rt, 1)
+            if first is None or first.position(0) != (as_tuples(after[1]), after[2]):
+                return None
+            offset = after[0]
+        return Numbered(found, lambda number, position: [offset + number, *position])
+
+    def elements(self, after: Any, wanted: Wanted | None) -> SortedPrefix:
+        rt = self._rt
+        mapper = self.mapper
+        rows = self._merged(wanted)
         try:
             if after is not None and not self._skip_to(rows, after):
                 return False, after
@@ -211,8 +254,9 @@ class Merge:
             return False, after
         return True, after
 
-    def _merged(self) -> Iterator[_Row]:
-        merged = [self._rows(part) for part in self._parts]
+    def _merged(self, wanted: Wanted | None) -> Iterator[_Row]:
+        is_alone = len(self._parts) == 1
+        merged = [self._rows(part, wanted if is_alone else None) for part in self._parts]
         return merged[0] if len(merged) == 1 else iter(heapq.merge(*merged, key=self._directed))
 
     def _skip_to(self, rows: Iterator[_Row], after: Any) -> bool:
@@ -226,8 +270,12 @@ class Merge:
                 break
         return False
 
-    def _rows(self, part: Part) -> Iterator[_Row]:
-        elements = part.source.elements(self._rt, None)
+    def _rows(self, part: Part, wanted: Wanted | None) -> Iterator[_Row]:
+        rt = self._rt
+        if wanted is not None and rt.is_batched and type(part.source) is WhereSet:
+            elements = elements_of(rt, open_set(rt, part.source, None, Demand.SOME), wanted)
+        else:
+            elements = part.source.elements(rt, None)
         rows: Iterator[_Row]
         if part.index_read is None:
             rows = ((keys, doc, doc_id) for doc, (keys, doc_id) in elements)
@@ -239,12 +287,10 @@ class Merge:
             yield keys, doc, position
 
     def _sorted(self, elements: Iterator[tuple[Doc, Any]], read: IndexRead) -> Iterator[_Row]:
-        columns = slice(read.column, (read.column or 0) + self._count)
-
         def named(element: tuple[Doc, Any]) -> tuple[Any, _Row]:
             doc, position = element
-            keys, run = read.keys.of(position[0][columns], is_copy=False)
-            row = keys, doc, position if read.column is None else doc.id
+            keys, run = read.keys.of(position[0][: self._count], is_copy=False)
+            row = keys, doc, position
             return run or (keys if read.is_reversed else None), row
 
         for name, pairs in groupby(map(named, elements), lambda pair: pair[0]):

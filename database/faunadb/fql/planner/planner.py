@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.aggregates import Report
+from faunadb.fql.executor.batches.operators import Demand
 from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS, Hints
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.search import SearchSet
@@ -28,12 +29,12 @@ from faunadb.fql.executor.sets import (
     read_time,
 )
 from faunadb.fql.executor.sorting import BY_VALUE, as_tuples
+from faunadb.fql.executor.subqueries import Groups
 from faunadb.fql.planner import totals
 from faunadb.fql.planner.advisor import Advisor, Base, report_late_filter, report_scan
 from faunadb.fql.planner.candidates import (
     Candidates,
     Planned,
-    has_strings,
     leading_values,
     lookups_of,
     term_values,
@@ -69,6 +70,7 @@ from faunadb.fql.planner.constraints import (
     as_own,
 )
 from faunadb.fql.planner.fields import Fields, sees_index
+from faunadb.fql.planner.groups import read_groups
 from faunadb.fql.planner.memberships import membership_formula
 from faunadb.fql.planner.merging import (
     BELOW_NULL,
@@ -82,7 +84,6 @@ from faunadb.fql.planner.merging import (
 )
 from faunadb.fql.planner.operands import filter_formula, role_formula
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX, Binding, Statements
-from faunadb.fql.planner.prepared.ordered import ordered_lookup
 from faunadb.fql.planner.prepared.plans import (
     ANY_ELEMENT,
     ANY_ORDER,
@@ -100,7 +101,7 @@ from faunadb.fql.runtime.state import (
     Planner,
     Runtime,
     SetValue,
-    SortedPrefix,
+    SortedRead,
 )
 from faunadb.fql.syntax.simple import FieldPath
 from faunadb.fql.wire.plans import Unprepared
@@ -122,6 +123,11 @@ class IndexPlanner(Planner):
 
     def filtered(self, rt: Runtime, source: SetValue, *, is_unordered: bool = False) -> SetValue:
         return self._replacement(rt, source, ANY_ORDER if is_unordered else ID_ORDER)
+
+    def groups(
+        self, rt: Runtime, sets: Sequence[SetValue], count: int, demand: Demand
+    ) -> Groups | None:
+        return read_groups(rt, sets, count, demand, self._statements, self._role_formula)
 
     def has_element(self, rt: Runtime, source: SetValue) -> bool:
         if type(source) is WhereSet:
@@ -151,7 +157,7 @@ class IndexPlanner(Planner):
             self._bound[key] = planned, source, rt.context
         return planned
 
-    def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedPrefix:
+    def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedRead | None:
         assert isinstance(source, OrderSet)
         (key, descending), *others = source.orderings or BY_VALUE
         inner = source.source
@@ -160,9 +166,9 @@ class IndexPlanner(Planner):
             mapper = inner.function
             source = OrderSet(inner.source, ((mapper, descending),), inner.at, source.size)
         start = () if after is None else as_tuples(after[1])
-        if (merge := self._merge(rt, source, "order", start, after and after[2])) is None:
-            return False, after
-        return (yield from merge.elements(after, mapper))
+        if (merge := self._merge(rt, source, "order", start, after and after[2])) is not None:
+            merge.mapper = mapper
+        return merge
 
     def _merge(
         self, rt: Runtime, source: OrderSet, method: str, start: tuple[Any, ...], start_id: Any
@@ -277,10 +283,7 @@ class IndexPlanner(Planner):
         for inner, outer in concatenated(rt, source.source, ()):
             binding = self._statements.bind(rt, inner, order, keys)
             found = None
-            is_direct = not start and rt.hints is None  # `ordered_lookup` counts no documents.
-            if binding and is_direct and (lookup := ordered_lookup(rt, binding, order)):
-                found = Part(lookup), 1
-            elif selection := self._selection(rt, inner, binding):
+            if selection := self._selection(rt, inner, binding):
                 found = selection.in_order(source, order, start, None if outer else start_id)
             if not found or (count := count + found[1]) > MERGED_LOOKUPS_MAX:
                 return None
@@ -395,9 +398,9 @@ class _Selection:
         found = lookups_of(scan, plan) if is_free else None
         source = self._confined(source) if is_confined else source
         raced = Candidates(source, scan, choice, not is_confined, found)
+        raced.is_unordered = is_unordered and plan is not None and not plan.may_repeat
         if found is None:
             return raced if source.is_tested_exactly else self._filtered(raced)
-        raced.is_unordered = is_unordered and not found.may_repeat
         if (found.is_in_id_order or raced.is_unordered) and _is_exact(plan, source.formula):
             return found
         return self._filtered(found if found.is_in_id_order else raced)
@@ -450,8 +453,7 @@ class _Selection:
             if is_confined and not is_own and choice is not EMPTY:
                 self.advisor.suggest(role, given, index.values, [])
         start = partial(ByIndex, rt, self._confined(source) if is_confined else source)
-        in_blocks = call if fields.is_free and not choice.finds_one_document else None
-        return self._filtered(Planned(start, choice, with_base=False, in_blocks=in_blocks))
+        return self._filtered(Planned(start, choice, with_base=False))
 
     def _instead_of_search(self, search: SearchSet, index: IndexDefinition) -> SetValue | None:
         if not index.is_complete_at(self._ts()) or are_all_null(search.terms or ()):
@@ -504,7 +506,7 @@ class _Selection:
             if (backward := None if index is None else direction(index.values, order)) is None:
                 return None
             call = replace(self._for_bounds(base, index) if start else base, backward=backward)
-            return self._index_part(call, order, start, None), 1
+            return self._index_part(call, order, start, is_reversed=backward != base.backward), 1
         if base.lower is not None or base.upper is not None:
             return None
         if self._binding is not None and not fields.is_free:
@@ -525,52 +527,34 @@ class _Selection:
             self._report_choice(self.advisor, choice)
             self.advisor.on_index_chosen()
         is_exact = fields.is_free and _is_exact(choice.only_plan, source.formula)
-        if not is_exact and (lookup := self._block_lookup(base, choice.only_plan, order)):
-            return self._index_part(lookup, order, start, len(plans[0].prefix)), 1
         found = Planned(
             lambda _: BySortKey(rt, source, columns, start, start_id), choice, with_base=False
         )
         count = min(sum(plan.lookup_count for plan in plans), MERGED_LOOKUPS_MAX)
         return Part(found if is_exact or source.is_tested_exactly else self._filtered(found)), count
 
-    def _block_lookup(
-        self, scan: AllSet, plan: Plan | None, order: Sequence[Ordering]
-    ) -> IndexSet | None:
-        """Return the only lookup of `plan` if it has exactly `order`, for filtering in blocks."""
-        rt = self._rt
-        fields = self._fields
-        if plan is None or rt.is_on_loop or rt.hints is not None or not fields.is_free:
-            return None
-        values = plan.index.values[len(plan.prefix) :]
-        sets = found.sets if (found := lookups_of(scan, plan)) else []
-        if len(sets) != 1 or len(values) != len(order) or direction(values, order) != scan.backward:
-            return None
-        return None if has_strings(rt, fields, plan) else sets[0]
-
     def _index_part(
         self,
         lookup: IndexSet,
         order: Sequence[Ordering],
         start: tuple[Any, ...],
-        column: int | None,
+        *,
+        is_reversed: bool,
     ) -> Part:
-        """Return the filters on `lookup`, from the sort keys `start` on. See `IndexRead.column`."""
+        """Return the filters on a call of an index, from the sort keys `start` on."""
         keys = SortKeys(self._rt, order, is_written=self._fields.is_written)
         value = seek_value(start[0], order[0], by_code_unit=False) if start else ()
-        first = lookup.upper if lookup.backward else lookup.lower
-        prefix = first.values[:column] if first else ()
         bound = None
-        # The range of a plan may widen, because the filters also apply it. That of a call may not.
-        if value and not keys.is_late(value[0]) and (first is None or column is not None):
-            bound = Bound((*prefix, *value))
-        elif start == (BELOW_NULL,) and (first is None or len(first.values) == column):
-            bound = Bound((*prefix, None), exclusive=True)
+        if (lookup.upper if lookup.backward else lookup.lower) is None:  # Its range may not widen.
+            if value and not keys.is_late(value[0]):
+                bound = Bound(value)
+            elif start == (BELOW_NULL,):
+                bound = Bound((None,), exclusive=True)
         if bound is not None:
             lookup = (
                 replace(lookup, upper=bound) if lookup.backward else replace(lookup, lower=bound)
             )
-        is_reversed = isinstance(self._base, IndexSet) and lookup.backward != self._base.backward
-        return Part(self._filtered(lookup), IndexRead(keys, is_reversed, column))
+        return Part(self._filtered(lookup), IndexRead(keys, is_reversed))
 
     def led_by(self, function: Any, at: int | None) -> list[IndexSet] | None:
         """Return lookups of exactly these documents, whose first value `function` returns."""

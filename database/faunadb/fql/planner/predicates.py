@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from faunadb.cache import code_bytes, memoized
+from faunadb.fql.executor.batches.documents import Documents
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.executor.scans import IndexScan, is_stored_field
 from faunadb.fql.executor.search import SearchSet
@@ -195,6 +196,28 @@ class PredicateCache:
                 self._size += 1
         return result
 
+    def allows_each(self, rt: Runtime, code: LambdaCode, documents: Documents) -> list[bool] | None:
+        """Return `allows` for current versions, or None unless a few decisions cover them all."""
+        columns: dict[str, Any] = {}
+
+        def value_of(place: int, name: str) -> Any:
+            if name not in columns:
+                columns[name] = documents.stored(rt, name)
+            return _UNKNOWN if columns[name] is None else columns[name][place]
+
+        decide = partial(self._decide, rt, code, documents.coll, None)
+        if (first := decide(partial(value_of, 0))) is None or None in columns.values():
+            return None
+        if not columns:
+            return [first] * documents.size
+        count = len(columns)
+        keys = list(zip(*[map(_key_of, column) for column in columns.values()], strict=True))
+        places = dict(zip(keys, range(documents.size), strict=True))
+        results: dict[Any, Any] = {key: decide(partial(value_of, at)) for key, at in places.items()}
+        if len(columns) > count or None in results.values():
+            return None
+        return list(map(results.__getitem__, keys))
+
     def _decide(
         self,
         rt: Runtime,
@@ -218,7 +241,11 @@ class PredicateCache:
         result: bool | None = found
         if found is _UNKNOWN:
             stand_in: Any = _StandIn(value_of)
-            result = self._evaluate(rt, code, Doc(coll, 0, at, scan=stand_in))
+            argument = Doc(coll, 0, at, scan=stand_in)
+            try:
+                result = self._evaluate(rt, code, argument)
+            finally:
+                argument.scan = None  # The runtime may keep the argument (safety rule 42).
             for name, value in stand_in.used.items():
                 if name not in tested:
                     branch = outcomes[key] = _Branch(name)
@@ -244,8 +271,12 @@ class PredicateCache:
         source: AllSet | IndexSet | SearchSet,
         index: IndexDefinition,
         terms: Sequence[Value],
+        used: list[int] | None = None,
     ) -> bool:
-        """Return whether the reader of `source` may read any document with these first `terms`."""
+        """Return whether the reader of `source` may read any document with these first `terms`.
+
+        `used` collects the positions of the terms on which the results depend.
+        """
         reader = rt.context_for(source.author)
         grant = current_read_grant(rt, reader, source.coll, read_time(rt, source.at))
         if grant is None or rt.redefined or rt.effect_limit < READ or rt.computing:
@@ -255,7 +286,7 @@ class PredicateCache:
                 rt, (code, index.id, len(terms)), self._places, rt, code, index, terms
             )
             if places is not None:
-                value_of = partial(_shared_value, places, (*terms, _UNEQUAL))
+                value_of = partial(_shared_value, places, (*terms, _UNEQUAL), used)
                 if self._decide(rt, code, source.coll, None, value_of):
                     return True
         return False
@@ -276,9 +307,13 @@ class PredicateCache:
         return places
 
 
-def _shared_value(places: dict[Any, int], values: Sequence[Any], name: str) -> Any:
-    """Return a field of all documents of a lookup, or `_UNKNOWN`."""
-    return values[places[name]] if name in places else _UNKNOWN
+def _shared_value(places: dict[Any, int], values: Sequence[Any], used: Any, name: str) -> Any:
+    """Return a field of all documents of a lookup, or `_UNKNOWN`. See `proves` for `used`."""
+    if (place := places.get(name)) is None:
+        return _UNKNOWN
+    if used is not None and place >= 0 and place not in used:
+        used.append(place)
+    return values[place]
 
 
 def _circumstances(rt: Runtime, code: LambdaCode, coll: int, at: int | None) -> Hashable:

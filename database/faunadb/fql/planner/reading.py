@@ -79,6 +79,18 @@ class Pace(NamedTuple):
     later: float
 
 
+class Traversal(NamedTuple):
+    """The read of an index in the order of a sort, whose first key is the value at `column`.
+
+    `has_ties_in_order` means that entries with equal keys have the order of the scan.
+    """
+
+    column: int
+    is_backward: bool
+    by_code_unit: bool
+    has_ties_in_order: bool
+
+
 def _lowest(
     read: Ids, pace: Pace, sign: int, floor: int | None
 ) -> Generator[None, None, tuple[list[int], bool]]:
@@ -112,10 +124,10 @@ class Reading:
 
     def __init__(self, rt: Runtime, source: Source) -> None:
         self._rt = rt
-        self._source = source
+        self.source = source
         self._fields = source.fields
         self._is_counted = counts_reads(rt, source.fields.reader)
-        self._is_hidden = not (source.fields.is_free or rt.exact_stats)
+        self.is_hidden = not (source.fields.is_free or rt.exact_stats)
         self._yielded: set[int] = set()
         self._has_rivals = False
 
@@ -126,9 +138,9 @@ class Reading:
             for _, doc, position in self.entries(choice, with_base=with_base)
             if self._accepts(doc)
         )
-        if self._is_hidden:
+        if self.is_hidden:
             for index in dict.fromkeys(plan.index for plan in choice.plans(only_preferred=True)):
-                found = self._rt.report(*self._operation(index), found)
+                found = self._rt.report(*self.operation(index), found)
         return found
 
     def entries(self, choice: Race, *, with_base: bool) -> Iterator[Entry]:
@@ -165,7 +177,7 @@ class Reading:
         ordered = [one for one in choice.options if isinstance(one, Plan) and self.is_ordered(one)]
         others = [one for one in choice.options if one not in ordered]
         has_rival = any(plan.used and not plan.has_patterns for plan in ordered)
-        has_rival |= self._source.confinement is not None and self._has_rivals
+        has_rival |= self.source.confinement is not None and self._has_rivals
         shared = ENTRIES_PER_TURN - has_rival  # An ordered rival reads one entry in each turn.
         per_turn = max(shared / max(1, len(others)), ENTRIES_PER_TURN_MIN)
         pace = Pace(per_turn if has_rival else FIRST_ENTRIES, per_turn)
@@ -175,12 +187,12 @@ class Reading:
         if isinstance(option, Union):
             return union([race(self._options(branch)) for branch in option.branches])
         if not self.is_ordered(option):
-            return self._sorted(partial(self._ids, option, option.lookups), pace)
+            return self._sorted(partial(self.ids, option, option.lookups), pace)
         self._rt.charge(option.lookup_count >> 2)  # All are prepared before the first is made.
         lookups = list(option.lookups())
         reads = [self._stream(option, one) for one in lookups if not one.is_partial]
         if rest := [one for one in lookups if one.is_partial]:
-            reads.append(self._sorted(partial(self._ids, option, rest.copy), pace))
+            reads.append(self._sorted(partial(self.ids, option, rest.copy), pace))
         if self._has_rivals and not self._fields.is_free:
             # A merge opens a lookup for each membership at once, so its rivals get turns first.
             return chain(repeat(None, (len(reads) - 1) // 2), union(reads))
@@ -203,19 +215,20 @@ class Reading:
 
     # ------------------------------------------------------------ lookups
 
-    def _ids(self, plan: Plan, lookups: Callable[[], Iterable[Lookup]]) -> Iterator[int | None]:
+    def ids(self, plan: Plan, lookups: Callable[[], Iterable[Lookup]]) -> Iterator[int | None]:
+        """Yield the document ID of each entry, and None for each lookup that finds nothing."""
         index = plan.index
         for lookup in lookups():
             terms = lookup.terms
             ids = iter(tuple[int, ...]())
             if terms and type(terms[-1]) is Missing:
-                probe = self._probe(index, terms[:-1])
+                probe = self.probe(index, terms[:-1])
                 for ref in self._counted(index, probe.references(terms[:-1])):
                     yield None
                     if terms[-1].test(ref):
                         yield from self._counted(index, probe.ids((*terms[:-1], ref)))
             elif len(terms) < len(index.terms) or (terms and type(terms[-1]) is TermPattern):
-                ids = self._counted(index, self._probe(index, terms).ids(terms))
+                ids = self._counted(index, self.probe(index, terms).ids(terms))
             else:
                 rows = self._rows(plan, lookup, reverse=False, by_code_unit=plan.has_string_range)
                 ids = (doc_id for doc_id, _ in rows)
@@ -227,12 +240,12 @@ class Reading:
     ) -> Iterator[Row]:
         if plan.index is BY_ID:
             return self._counted(BY_ID, iter([(lookup.terms[0], ())]))
-        rows = self._probe(plan.index, (*lookup.terms, *lookup.prefix)).rows(
+        rows = self.probe(plan.index, (*lookup.terms, *lookup.prefix)).rows(
             lookup.terms, lookup.lower, lookup.upper, reverse=reverse, by_code_unit=by_code_unit
         )
         return self._counted(plan.index, iter(rows))
 
-    def _probe(self, index: IndexDefinition, values: Sequence[Any]) -> IndexProbe:
+    def probe(self, index: IndexDefinition, values: Sequence[Any]) -> IndexProbe:
         """Charge for a lookup of `values`, and return the reader of `index`."""
         rt = self._rt
         fields = self._fields
@@ -244,13 +257,13 @@ class Reading:
     def _counted(self, index: IndexDefinition | None, items: Iterator[Any]) -> Iterator[Any]:
         """Report a read of `index`, or a scan if it is None, and charge for its items."""
         rt = self._rt
-        for item in rt.report(*self._operation(index), items, is_hidden=self._is_hidden):
+        for item in rt.report(*self.operation(index), items, is_hidden=self.is_hidden):
             rt.charge(ENTRY_STEPS)
             rt.charge_bytes_read()
             yield item
 
-    def _operation(self, index: IndexDefinition | None) -> tuple[str, Any, IndexDefinition | None]:
-        base = self._source.base
+    def operation(self, index: IndexDefinition | None) -> tuple[str, Any, IndexDefinition | None]:
+        base = self.source.base
         if index is None or index is BY_ID:
             return "scan" if index is None else "id range", base, None
         return "text search" if index.text else "index", base, index
@@ -261,7 +274,7 @@ class Reading:
         """Return a document that `scan` serves. Without one, it may be missing or unreadable."""
         fields = self._fields
         is_counted = scan is not None and self._is_counted
-        at = self._source.base.at
+        at = self.source.base.at
         return Doc(fields.coll.id, doc_id, at, fields.reader, scan, is_counted, row, values)
 
     def _scan_of(self, plan: Plan, lookup: Lookup) -> IndexScan | None:
@@ -279,13 +292,13 @@ class Reading:
         The work for another caller's document must not depend on the conditions of the query.
         """
         document = lookup_at(self._rt, doc, self._fields.at)
-        role = self._source.confinement
+        role = self.source.confinement
         return document if document is None or role is None or role.admits(document) else None
 
     def _accepts(self, doc: Doc) -> bool:
         rt = self._rt
         fields = self._fields
-        formula = self._source.formula
+        formula = self.source.formula
         if doc.scan is not None:
             rt.charge(INDEX_ROW_STEPS - ENTRY_STEPS)
             rt.reads += 1
@@ -325,7 +338,7 @@ class ById(Reading):
     def _with_base(self, options: list[Steps]) -> Steps:
         return race(options, self._scan())
 
-    def _bounds(self, prefix: tuple[Value, ...]) -> tuple[Bound | None, Bound | None]:
+    def bounds(self, prefix: tuple[Value, ...]) -> tuple[Bound | None, Bound | None]:
         """Return the bounds in index order of the entries with the values `prefix`."""
         start = end = Bound(prefix) if prefix else None
         if self.floor is not None and 0 <= (after := self._sign * self.floor) < 2**63:
@@ -335,7 +348,7 @@ class ById(Reading):
     def _scan(self) -> Steps:
         rt = self._rt
         fields = self._fields
-        (lower, upper) = self._bounds(())
+        (lower, upper) = self.bounds(())
         coll = fields.coll.id
         at = fields.at
         rows = rt.view.rows(coll, lower=lower, upper=upper, reverse=self._backward, at=at)
@@ -343,12 +356,12 @@ class ById(Reading):
         for doc_id, row in self._counted(None, iter(rows)):
             if scan is None:
                 rt.charge(ROW_STEPS - ENTRY_STEPS)
-                yield self._entry(document_value(rt, rows.document(row), self._source.base.at, at))
+                yield self._entry(document_value(rt, rows.document(row), self.source.base.at, at))
             else:
                 yield self._entry(self._doc(doc_id, scan, row))
 
     def _stream(self, plan: Plan, lookup: Lookup) -> Steps:
-        lower, upper = self._bounds(lookup.prefix)
+        lower, upper = self.bounds(lookup.prefix)
         lookup, scan = lookup._replace(lower=lower, upper=upper), self._scan_of(plan, lookup)
         for doc_id, values in self._rows(plan, lookup, reverse=self._backward, by_code_unit=False):
             yield self._entry(self._doc(doc_id, scan, None, values))
@@ -398,31 +411,36 @@ class BySortKey(Reading):
         assert isinstance(source.base, AllSet)
         self._columns = columns
         self._order = columns.order
+        self.is_collated = any(one.is_collated for one in columns.order)
         self._start, self._backward = start, source.base.backward
         self._sign = -1 if self._backward else 1
-        self._keys = SortKeys(rt, columns.order, is_written=source.fields.is_written)
+        self.keys = SortKeys(rt, columns.order, is_written=source.fields.is_written)
         if start:
             tie = [] if start_id is None else [self._sign * start_id - 1]
-            self.floor = [*self._keys.directed(start), *tie]
+            self.floor = [*self.keys.directed(start), *tie]
 
     def is_ordered(self, plan: Plan) -> bool:
         return self._columns[plan] is not None
 
-    def _stream(self, plan: Plan, lookup: Lookup) -> Steps:
+    def traversal(self, plan: Plan) -> Traversal:
+        """Return how to read the lookups of a plan that `is_ordered`."""
         order = self._order
         column = self._columns[plan]
         assert column is not None
         backward = direction(plan.index.values[column:], order) is True
-        has_ties_in_order = backward == self._backward and column + len(order) == len(
-            plan.index.values
-        )
+        is_complete = column + len(order) == len(plan.index.values)
         by_code_unit = plan.has_string_range or (
             not order[0].is_collated and begins_with_string(plan.prefix)
         )
+        return Traversal(column, backward, by_code_unit, is_complete and backward == self._backward)
+
+    def _stream(self, plan: Plan, lookup: Lookup) -> Steps:
+        order = self._order
+        column, backward, by_code_unit, has_ties_in_order = self.traversal(plan)
         if self._start and column == len(plan.prefix):
             value = seek_value(self._start[0], order[0], by_code_unit=by_code_unit)
             bound = None
-            if value and not self._keys.is_late(value[0]):
+            if value and not self.keys.is_late(value[0]):
                 bound = Bound((*lookup.prefix, *value))  # This may widen a range.
             elif self._start[0] is BELOW_NULL and plan.range is None:
                 bound = Bound((*lookup.prefix, None), exclusive=True)
@@ -435,7 +453,7 @@ class BySortKey(Reading):
                 plan, lookup, reverse=backward, by_code_unit=by_code_unit
             ):
                 is_copy = by_code_unit and type(values[0]) is str
-                keys, run = self._keys.of(values[columns], is_copy=is_copy)
+                keys, run = self.keys.of(values[columns], is_copy=is_copy)
                 doc = self._doc(doc_id, scan, None, values)
                 yield run or (None if has_ties_in_order else keys), self._entry(keys, doc)
 
@@ -445,16 +463,16 @@ class BySortKey(Reading):
         if (document := self._version(doc)) is None:
             return ()
         values = [stored_value(document, one.path) for one in self._order]
-        return (self._entry(self._keys.of(values, is_copy=False)[0], doc),)
+        return (self._entry(self.keys.of(values, is_copy=False)[0], doc),)
 
     def _sorted(self, read: Ids, pace: Pace) -> Steps:
         for step in super()._sorted(read, pace):
             if step is WON:
-                self._rt.report("sort", function=self._source.base, is_hidden=self._is_hidden)
+                self._rt.report("sort", function=self.source.base, is_hidden=self.is_hidden)
             yield step
 
     def _entry(self, keys: tuple[Any, ...], doc: Doc) -> Entry:
-        return [*self._keys.directed(keys), self._sign * doc.id], doc, (keys, doc.id)
+        return [*self.keys.directed(keys), self._sign * doc.id], doc, (keys, doc.id)
 
 
 class ByIndex(Reading):
@@ -469,7 +487,7 @@ class ByIndex(Reading):
         assert isinstance(base, IndexSet)
         index = base.definition(rt)
         assert index is not None
-        self._base, self._index, self._called = base, index, self._probe(index, base.terms)
+        self._base, self._index, self._called = base, index, self.probe(index, base.terms)
         self._bounds = self._shared_bounds = base.bounds_after(after)
         if source.confinement is not None and index.values:
             self._shared_bounds = replace(base, lower=None, upper=None).bounds_after(after)

@@ -10,7 +10,6 @@ from typing import Any, TypeVar
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.aggregates import Report
-from faunadb.fql.executor.columns import paths_of
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import (
     AllSet,
@@ -28,7 +27,7 @@ from faunadb.fql.executor.sets import (
 )
 from faunadb.fql.planner.conditions import AllOf, AnyOf, Condition, condition_of
 from faunadb.fql.runtime.state import WRITE, Lambda, Runtime, SetValue
-from faunadb.fql.syntax.simple import FieldPath
+from faunadb.fql.syntax.simple import FieldPath, is_cheap
 from faunadb.model.schema import CollectionDefinition
 
 METHODS_MAX = 8  # The last methods of a set that are examined.
@@ -169,7 +168,7 @@ def _only_compares(rt: Runtime, function: Any) -> bool:
     if type(function) is not Lambda or (term := function.code.term) is None:
         return False
     rt.charge(function.code.steps)
-    return paths_of(term) is not None or _is_known(rt, condition_of(function.code, is_role=False))
+    return is_cheap(term) or _is_known(rt, condition_of(function.code, is_role=False))
 
 
 def _is_known(rt: Runtime, condition: Condition) -> bool:

@@ -72,6 +72,7 @@ class TrackedView:
         self.schema = view.schema
         self.get = _current(view.get)
         self.rows = _current(view.rows)
+        self.documents = _current(view.documents)
         self._index_rows = _current(view.index_rows)
         self._view = view
 

@@ -42,6 +42,7 @@ OVERDRAFT_STEPS = 16_000  # What one operation, which cannot be interrupted, may
 DATA_STEPS_MAX = 32_000  # For whole values, whose copy or text can be allocated later and at once.
 GROWTH_BYTES_MAX = 12 * 1024 * 1024  # Of the process, while a query draws from the reserve.
 CLOCK_STEPS = 128  # On the event loop, the time limit is checked after this many steps.
+NODES_PER_STEP = 8  # The operations of a function's code that one step may evaluate.
 STEP_BYTES = 64  # The characters or bytes that one step may process.
 ELEMENT_BYTES = 16  # The size of an array element or a field, besides its content.
 COPIED_ELEMENTS_PER_STEP = 16  # For copying references, without looking at the elements.

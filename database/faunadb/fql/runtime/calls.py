@@ -38,6 +38,7 @@ from faunadb.fql.runtime.state import (
     Doc,
     Id,
     Lambda,
+    LambdaCode,
     Module,
     Runtime,
     UserFunction,
@@ -102,14 +103,8 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
         with login.lifted(rt):
             return call_user_function(rt, function, args)
     definition = function.definition
-    if rt.computing or not may_call(rt, definition, args):
-        raise permission_denied()
-    code = user_function_code(rt, function)
-    if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
-        raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
-    if definition.signature is not None:
-        _check_arguments(rt, definition, args)
-    context = _body_context(rt, definition)
+    code = authorized_code(rt, function, args)
+    context = body_context(rt, definition)
     if (
         rt.past is not None
         and context.function_role
@@ -118,6 +113,19 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
     ):
         return rt.run_as(context, _call_in_present, rt, Lambda(code, []), args)
     return rt.run_as(context, rt.call, Lambda(code, []), args)
+
+
+def authorized_code(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> LambdaCode:
+    """Return the body of a function, or raise `QueryError` unless it may be called with `args`."""
+    definition = function.definition
+    if rt.computing or not may_call(rt, definition, args):
+        raise permission_denied()
+    code: LambdaCode = user_function_code(rt, function)
+    if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
+        raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
+    if definition.signature is not None:
+        _check_arguments(rt, definition, args)
+    return code
 
 
 def _call_in_present(rt: Runtime, body: Lambda, args: Sequence[Any]) -> Any:
@@ -137,7 +145,7 @@ def _call_in_present(rt: Runtime, body: Lambda, args: Sequence[Any]) -> Any:
         rt.epoch += 1
 
 
-def _body_context(rt: Runtime, definition: FunctionDefinition) -> Context:
+def body_context(rt: Runtime, definition: FunctionDefinition) -> Context:
     """Return the context for the body of a function, limited by who last wrote the function.
 
     Only an admin's function can act as an admin. A function that was written with user-defined

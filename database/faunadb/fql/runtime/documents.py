@@ -30,6 +30,7 @@ from faunadb.fql.runtime.state import (
     Doc,
     Id,
     Lambda,
+    LambdaCode,
     Module,
     Runtime,
 )
@@ -305,16 +306,20 @@ def computed_field_names(rt: Runtime, coll: int) -> frozenset[str]:
     return frozenset() if definition is None else definition.computed_field_names
 
 
+def computed_field_code(rt: Runtime, definition: CollectionDefinition, name: str) -> LambdaCode:
+    """Return the compiled body of the computed field `name`."""
+    field = next(field for field in definition.computed_fields if field.name == name)
+    if rt.computing:
+        raise query_error("invalid_computed_field_access", "invalid access of computed field")
+    return rt.compiler.function(field.body, f"*computed_field:{definition.name}:{name}*")
+
+
 def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name: str) -> Any:
     """Evaluate the computed field `name` with the caller's privileges and no write access.
 
     The privileges are capped, because a server key can change the field.
     """
-    field = next(field for field in definition.computed_fields if field.name == name)
-    if rt.computing:
-        raise query_error("invalid_computed_field_access", "invalid access of computed field")
-    source = f"*computed_field:{definition.name}:{name}*"
-    code = rt.compiler.function(field.body, source)
+    code = computed_field_code(rt, definition, name)
     limit = rt.effect_limit
     scope = rt.effect_scope
     if rt.effect_limit >= READ:

@@ -324,10 +324,14 @@ class Method:
             if coerce is not None and (value := coerce(args[0])) is not MISMATCH:
                 return self.implementation(rt, this, value)
             return self.implementation(rt, this, *self._convert(rt, only, args))
+        return self.implementation(rt, this, *self.checked_arguments(rt, args))
+
+    def checked_arguments(self, rt: Runtime, args: Sequence[Any]) -> list[Any]:
+        """Make the checks of a call, and return the arguments for `implementation`."""
         overload = self._select(args)
         if self.effect > rt.effect_limit:
             rt.require_effect(self.effect, f"`{self.name}`")
-        return self.implementation(rt, this, *self._convert(rt, overload, args))
+        return self._convert(rt, overload, args)
 
     def arity(self) -> tuple[tuple[int, ...], bool]:
         """Return the accepted argument counts and whether the function is variadic."""

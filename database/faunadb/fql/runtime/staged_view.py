@@ -14,7 +14,7 @@ discards these documents.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 from faunadb.fql.runtime.view import DocumentRows, View
 from faunadb.model.migration_steps import Step
@@ -120,17 +120,8 @@ class _DecodedRows:
     def __iter__(self) -> Iterator[tuple[int, Document]]:
         return ((document.id, document) for document in self._documents)
 
-    def counts(self) -> Iterator[int]:
-        yield len(self._documents)
-
-    def blocks(self, _names: Sequence[str], /) -> None:
-        return None
-
-    def lookup(self, _names: Sequence[str], /) -> None:
-        return None
-
-    def fetch(self, _ids: Sequence[int], /) -> Iterator[list[Document]]:
-        return iter(())
+    def blocks(self, _wanted: Callable[[], int], /) -> NoReturn:
+        raise AssertionError("system collections are not read in batches")
 
     def document(self, row: Document) -> Document:
         return row

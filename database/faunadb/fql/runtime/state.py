@@ -20,7 +20,6 @@ cited here are in `docs/internals/safety.md`.
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
@@ -30,7 +29,7 @@ from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_ON_LOOP, O
 from faunadb.fql.runtime.errors import invalid_effect, stack_overflow
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import FieldNames, Subscripts, Term
-from faunadb.fql.wire.plans import Access, Unprepared, index_name
+from faunadb.fql.wire.plans import BY_ROW, Access, Unprepared, index_name
 from faunadb.model.schema import (
     CollectionDefinition,
     FunctionDefinition,
@@ -42,7 +41,10 @@ from faunadb.model.values import Ref
 
 if TYPE_CHECKING:
     from faunadb.fql.auth.password_state import PasswordState
+    from faunadb.fql.executor.batches.operators import Demand, Operator, Wanted
+    from faunadb.fql.executor.column_expressions import ColumnCode
     from faunadb.fql.executor.hints import Hints
+    from faunadb.fql.executor.subqueries import Groups
     from faunadb.fql.planner.predicates import PredicateCache
     from faunadb.fql.runtime.login_budget import LoginBudget
 
@@ -58,6 +60,10 @@ SERVER_ROLES = frozenset({"admin", "server", "server-readonly"})
 _RENEWED_CLAIMS = dict.fromkeys(("iat", "nbf", "exp", "jti"))
 _NO_ELEMENTS: Iterator[Any] = iter(())
 T = TypeVar("T")
+
+
+class NeedsRows(Exception):
+    """A read in batches must be repeated by the plain evaluator. The text gives the reason."""
 
 
 class ReadTime(int):
@@ -236,8 +242,9 @@ class LambdaCode:
     """
 
     __slots__ = (
-        "body", "captures", "conditions", "conjunction", "field_names", "lets", "parameter",
-        "parameters", "site", "source", "steps", "subscripts", "term", "text", "variadic",
+        "body", "captures", "columns", "conditions", "conjunction", "field_names", "lets",
+        "parameter", "parameters", "site", "source", "steps", "subscripts", "term", "text",
+        "variadic",
     )  # fmt: skip
 
     def __init__(
@@ -249,6 +256,7 @@ class LambdaCode:
         lets: int,
         steps: int,
         body: Code,
+        columns: "ColumnCode",
         text: Callable[[], str],
         source: str,
         site: tuple[str, tuple[int, int]] | None = None,
@@ -262,6 +270,7 @@ class LambdaCode:
         self.lets = (None,) * lets
         self.steps = steps
         self.body = body
+        self.columns = columns  # It does for a whole batch what `body` does for one call.
         self.text = text
         self.source = source
         self.site = site
@@ -347,20 +356,8 @@ class SetValue:
         """Return the first result of `elements`, or None. An index finds it without a scan."""
         return next(self.elements(rt, None), None)
 
-    def leading(self, rt: "Runtime", after: Any, count: int) -> list[tuple[Any, Any]]:
-        """Return the first `count` results of `elements`, which some sets read in blocks."""
-        return list(islice(self.elements(rt, after), count))
-
-    def count(self, rt: "Runtime") -> int:
-        """Return the number of elements."""
-        count = 0
-        for _ in self.elements(rt, None):
-            rt.charge(1)
-            count += 1
-        return count
-
-    def block_scan(self, rt: "Runtime", after: Any, stages: Sequence[Any]) -> Any:  # noqa: ARG002
-        """Return the result of `executor.blocks.block_scan`, which is None for most sets."""
+    def operator(self, rt: "Runtime", after: Any, demand: "Demand") -> "Operator | None":  # noqa: ARG002
+        """Return the results of `elements` in batches, or None if the set has no operator."""
         return None
 
     def reverse(self) -> "SetValue":
@@ -487,6 +484,21 @@ class Compiler(Protocol):
 SortedPrefix = Generator[tuple[Any, Any], None, tuple[bool, Any]]
 
 
+class SortedRead(Protocol):
+    """One read of a sorted set from indexes."""
+
+    def elements(self, after: Any, wanted: "Wanted | None") -> SortedPrefix:
+        """Yield the elements after a position, for as long as they need not be sorted.
+
+        With `wanted`, its filters may run in batches.
+        """
+        ...
+
+    def operator(self, after: Any, demand: "Demand") -> "Operator | None":
+        """Return all elements after a position in batches, or None if they are merged by row."""
+        ...
+
+
 class Planner:
     """The choice of how to read a set. This one always scans, and `fql.planner` uses indexes."""
 
@@ -498,14 +510,23 @@ class Planner:
         """
         return source
 
+    def groups(
+        self,
+        rt: "Runtime",  # noqa: ARG002
+        sets: Sequence[SetValue],  # noqa: ARG002
+        count: int,  # noqa: ARG002
+        demand: "Demand",  # noqa: ARG002
+    ) -> "Groups | None":
+        """Read up to `count` elements of all sets together, or return None if that fails."""
+        return None
+
     def has_element(self, rt: "Runtime", source: SetValue) -> bool:
         """Return whether `source` has an element, which need not be its first one."""
         return source.first_element(rt) is not None
 
-    def sorted(self, rt: "Runtime", source: SetValue, after: Any) -> SortedPrefix:  # noqa: ARG002
-        """Yield the elements of a result of `order` for as long as they need not be sorted."""
-        yield from ()
-        return False, after
+    def sorted(self, rt: "Runtime", source: SetValue, after: Any) -> SortedRead | None:  # noqa: ARG002
+        """Return a read of a result of `order` from indexes, or None if it must be sorted."""
+        return None
 
     def distinct_values(self, rt: "Runtime", source: SetValue) -> list[Any] | None:  # noqa: ARG002
         """Return each element of `source` at least once, or None if the set must be read."""
@@ -591,6 +612,8 @@ class Runtime:
     data_steps: int = 0  # Those that `charge_data` has charged.
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
+    # True during a read in batches, False while the plain evaluator repeats one, and else None.
+    is_batched: bool | None = None
     in_predicate: bool = False  # True while a role predicate runs.
     predicates: "PredicateCache | None" = None  # With None, each predicate is evaluated in full.
     unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
@@ -676,6 +699,12 @@ class Runtime:
             access.unprepared = self.unprepared.get(key[1:])
         return access.counting(elements)
 
+    def report_rows(self, reason: str) -> None:
+        """Add to the plans that a part of the query is evaluated by row, if the caller may know."""
+        if self.explained is not None and self.exact_stats:
+            key = BY_ROW, "", reason
+            self.explained.setdefault(key, Access(BY_ROW, reason=reason)).times += 1
+
     def on_admin_data(self) -> None:
         """Record that the query's cost may depend on documents that only admins can read."""
         self.exact_stats = self.caller.role == "admin" or self.is_explained_to_admin
@@ -735,6 +764,11 @@ class Runtime:
         """Raise `invalid_effect` if `effect` exceeds the current limit."""
         if effect > self.effect_limit:
             raise invalid_effect(action, effect, self.effect_scope)
+
+    def require_rows(self, name: str) -> None:
+        """Raise `NeedsRows` in a batch, before the function `name` has an ordered effect."""
+        if self.is_batched:
+            raise NeedsRows(f"`{name}` has an effect")
 
     def now_us(self) -> int:
         """Return the query's current time. Every result that depends on the time must use this."""

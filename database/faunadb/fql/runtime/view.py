@@ -20,6 +20,7 @@ from faunadb.model.schema import (
     Document,
     IndexDefinition,
     IndexEntry,
+    LookupRange,
     Schema,
     TermPattern,
 )
@@ -30,6 +31,7 @@ __all__ = [
     "Bound",
     "Catalog",
     "Document",
+    "DocumentBlock",
     "DocumentLookup",
     "DocumentRows",
     "EntryBlock",
@@ -45,20 +47,21 @@ __all__ = [
 class RowBlock(Protocol):
     """Documents or index entries, of which only the first `read_count` count as read.
 
-    A place is the position of a row in its block. Lists of places are ascending and not empty.
+    A place is the position of a row in its block. Lists of places are not empty.
     """
 
     read_count: int
-    is_in_order: bool  # If not, the scan must continue without blocks.
 
     def __len__(self) -> int: ...
 
-    def row(self, place: int) -> tuple[int, Any, Sequence[Value]]:
-        """Return the ID of a document, its row unless it is unread, and its covered values."""
+    def ids(self, places: Sequence[int]) -> list[int]: ...
+
+    def rows(self, places: Sequence[int]) -> Iterable[Any]:
+        """Return the row of each document, or None for one that has not been looked up."""
         ...
 
-    def field(self, name: str, places: Sequence[int]) -> list[Value] | None:
-        """Return one of the scan's fields for each place, or None if the rows are too large."""
+    def versions(self, places: Sequence[int]) -> Iterable[Document | None]:
+        """Return each document that has been decoded in full, and None for the others."""
         ...
 
     def read(self, end: int) -> None:
@@ -66,21 +69,33 @@ class RowBlock(Protocol):
         ...
 
 
+class DocumentBlock(RowBlock, Protocol):
+    def field(self, name: str, places: Sequence[int]) -> list[Value] | None:
+        """Return a field, whose name is an identifier, or None if the rows are too large."""
+        ...
+
+
 class EntryBlock(RowBlock, Protocol):
     """Index entries. Only the documents for which `field` has been called count as read."""
 
-    def ids(self, places: Iterable[int]) -> list[int]: ...
+    def values(self, places: Sequence[int]) -> list[list[Value]]:
+        """Return the covered values of each entry."""
+        ...
 
-    def covered(self, number: int, places: Sequence[int]) -> list[Value]:
-        """Return the covered value with this number for each place."""
+    def field(self, documents: Any, name: str, places: Sequence[int]) -> list[Value] | None:
+        """Return a field as a `DocumentBlock` does. `documents` is a `DocumentLookup`."""
         ...
 
 
 class DocumentLookup(Protocol):
-    """The documents of one collection in the snapshot of the query."""
+    """The documents of one user collection at one time."""
 
-    def blocks(self, ids: Iterable[int]) -> Iterator[RowBlock]:
-        """Yield the documents with `ids`, which come from an index in the same snapshot."""
+    def fetch(self, ids: Sequence[int]) -> Iterator[list[Document]]:
+        """Read documents as `View.get` does, and yield those that exist in short lists."""
+        ...
+
+    def blocks(self, ids: Iterable[int], wanted: Callable[[], int]) -> Iterator[DocumentBlock]:
+        """Yield the documents with `ids`, which come from an index at the same time."""
         ...
 
 
@@ -91,28 +106,11 @@ class DocumentRows(Protocol):
         """Yield the ID and the row of each document."""
         ...
 
-    def counts(self) -> Iterator[int]:
-        """Consume the scan in short blocks instead, and yield the number of rows in each."""
-        ...
+    def blocks(self, wanted: Callable[[], int], /) -> Iterator[DocumentBlock]:
+        """Consume the scan in blocks. Each must be read to its end before the next is requested.
 
-    def blocks(self, names: Sequence[str], /) -> Iterator[RowBlock] | None:
-        """Consume the scan in blocks with the fields `names`, or return None if it cannot do that.
-
-        Each block must be read to its end before the next one is requested.
-        """
-        ...
-
-    def lookup(self, names: Sequence[str], /) -> DocumentLookup | None:
-        """Return a reader of the fields `names` by ID, or None if blocks are not supported.
-
-        The scan must be a forward one of a whole collection, without `at`. It is not consumed.
-        """
-        ...
-
-    def fetch(self, ids: Sequence[int], /) -> Iterator[list[Document]]:
-        """Read the documents of index entries of the query's snapshot, and yield them in blocks.
-
-        It has the requirements of `lookup`. The caller must read any omitted document with `get`.
+        `wanted` returns how many more rows the consumer is certain to take. A scan that cannot
+        look ahead, as after a write to its range, reads each block at once, and no more than that.
         """
         ...
 
@@ -133,20 +131,12 @@ class IndexRows(Protocol):
         """Yield the document ID and the covered values of each entry."""
         ...
 
-    def counts(self) -> Iterator[int]:
-        """Consume the scan in short blocks instead, and yield the number of entries in each."""
-        ...
-
     def first_entry(self) -> tuple[int, list[Value]] | None:
         """Return the first result of the iteration, or None. It usually needs no scan."""
         ...
 
-    def first(self, count: int, /) -> Iterator[tuple[list[int], list[list[Value]]]]:
-        """Consume only the first `count` entries, and yield their IDs and values in blocks."""
-        ...
-
-    def blocks(self, documents: Any, /) -> Iterator[EntryBlock] | None:
-        """Consume the scan as `DocumentRows.blocks` does, with a result of `lookup`."""
+    def blocks(self, wanted: Callable[[], int], /) -> Iterator[EntryBlock]:
+        """Consume the scan as `DocumentRows.blocks` does."""
         ...
 
 
@@ -343,6 +333,10 @@ class View(Protocol):
         """Return a document, or None if it is missing, deleted or expired."""
         ...
 
+    def documents(self, coll: int, *, at: int | None) -> DocumentLookup:
+        """Return a reader of many documents of a user collection by their IDs."""
+        ...
+
     def scan(
         self,
         coll: int,
@@ -391,6 +385,25 @@ class View(Protocol):
         each entry that must be sorted in memory, so that the caller can account for the work.
 
         If `terms` is None, return the marks of an index that is complete at `at`, without values.
+        """
+        ...
+
+    def lookups(
+        self,
+        index: IndexDefinition,
+        coll: int,
+        lookups: Sequence[LookupRange],
+        count: int,
+        *,
+        reverse: bool,
+        at: int | None,
+        is_whole: bool,
+    ) -> tuple[EntryBlock, list[int]] | None:
+        """Read the first `count` results of `index_rows` for each of `lookups`.
+
+        Return all of these entries and the number that each lookup has found. Return None if a
+        term or an entry needs `index_rows` itself, or if the entries are too large for one block.
+        If `is_whole`, a lookup that reaches `count` is of no use, so two in a row end the read.
         """
         ...
 

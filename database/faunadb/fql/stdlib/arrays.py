@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from faunadb.fql.executor.aggregates import DistinctValues
+from faunadb.fql.executor.batches.calls import map_array
 from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.executor.sorting import ordered
 from faunadb.fql.runtime.budget import (
@@ -462,7 +463,7 @@ def map_(rt: Runtime, this: Items, mapper: Any) -> Items:
 
     [1, 2, 3].map(n => n * 10) // => [10, 20, 30]
     """
-    return [call_value(rt, mapper, (item,)) for item in this]
+    return map_array(rt, mapper, this)
 
 
 def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any, bool], ...]:

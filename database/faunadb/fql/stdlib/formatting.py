@@ -5,6 +5,8 @@ every version to compute the same value, so it cannot use a named time zone.
 """
 
 import re
+from collections.abc import Callable
+from functools import lru_cache
 from typing import Any
 
 from faunadb.fql.runtime.budget import COLLATED_CHAR_STEPS
@@ -31,6 +33,7 @@ _MONTHS = (
 _WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _DIRECTIVE = re.compile(r"%-?.?", re.DOTALL)
 _FORMAT_STEPS = 30
+_SHORT_PATTERN_CHARS = 64
 
 
 @method("String#", "collationKey", "() => Bytes", extension=True)
@@ -134,18 +137,7 @@ def format_time(rt: Runtime, this: Time, pattern: str, zone: str = "UTC") -> str
     offset_s = 0 if zone == "UTC" else utc_offset_s(parse_zone(rt, zone), this.nanos // NANOS)
     seconds, nanos = divmod(this.nanos + offset_s * NANOS, NANOS)
     days, seconds = divmod(seconds, DAY_SECONDS)
-    hour = seconds // 3600
-    clock = {
-        "H": f"{hour:02}",
-        "I": f"{hour % 12 or 12:02}",
-        "p": "AM" if hour < 12 else "PM",
-        "M": f"{seconds // 60 % 60:02}",
-        "S": f"{seconds % 60:02}",
-        "L": f"{nanos // 1_000_000:03}",
-        "f": f"{nanos // 1000:06}",
-        "z": _offset_text(offset_s),
-    }
-    return _filled(rt, pattern, _calendar(days) | clock)
+    return _filled(rt, pattern, (*days_to_date(days), days, seconds, nanos, offset_s))
 
 
 def _offset_text(offset_s: int) -> str:
@@ -161,45 +153,73 @@ def format_date(rt: Runtime, this: Date, pattern: str) -> str:
 
     Date("2024-03-09").format("%-d %B %Y") // => "9 March 2024"
     """
-    return _filled(rt, pattern, _calendar(this.days))
+    return _filled(rt, pattern, (*days_to_date(this.days), this.days))
 
 
-def _calendar(days: int) -> dict[str, str]:
-    """Return the text of each directive for a date in days since 1970-01-01."""
-    year, month, day = days_to_date(days)
-    weekday = day_of_week(days)
-    thursday = days + 4 - weekday  # An ISO week belongs to the year of its Thursday.
-    return {
-        "Y": f"{year:04}",
-        "y": f"{year % 100:02}",
-        "m": f"{month:02}",
-        "B": _MONTHS[month - 1],
-        "b": _MONTHS[month - 1][:3],
-        "d": f"{day:02}",
-        "j": f"{day_of_year(days):03}",
-        "A": _WEEKDAYS[weekday - 1],
-        "a": _WEEKDAYS[weekday - 1][:3],
-        "u": str(weekday),
-        "G": f"{days_to_date(thursday)[0]:04}",
-        "V": f"{(day_of_year(thursday) + 6) // 7:02}",
-    }
+def _thursday(days: int) -> int:
+    """Return the Thursday of the ISO week of a day. The week belongs to the year of that day."""
+    return days + 4 - day_of_week(days)
 
 
-def _filled(rt: Runtime, pattern: str, texts: dict[str, str]) -> str:
+# The parts of a date, whose `_DAYS` count from 1970-01-01, and the further parts of a time.
+_YEAR, _MONTH, _DAY, _DAYS, _SECONDS, _NANOS, _OFFSET_S = range(7)
+_Parts = tuple[int, ...]
+_DATE_DIRECTIVES: dict[str, Callable[[_Parts], str]] = {
+    "Y": lambda parts: f"{parts[_YEAR]:04}",
+    "y": lambda parts: f"{parts[_YEAR] % 100:02}",
+    "m": lambda parts: f"{parts[_MONTH]:02}",
+    "B": lambda parts: _MONTHS[parts[_MONTH] - 1],
+    "b": lambda parts: _MONTHS[parts[_MONTH] - 1][:3],
+    "d": lambda parts: f"{parts[_DAY]:02}",
+    "j": lambda parts: f"{day_of_year(parts[_DAYS]):03}",
+    "A": lambda parts: _WEEKDAYS[day_of_week(parts[_DAYS]) - 1],
+    "a": lambda parts: _WEEKDAYS[day_of_week(parts[_DAYS]) - 1][:3],
+    "u": lambda parts: str(day_of_week(parts[_DAYS])),
+    "G": lambda parts: f"{days_to_date(_thursday(parts[_DAYS]))[0]:04}",
+    "V": lambda parts: f"{(day_of_year(_thursday(parts[_DAYS])) + 6) // 7:02}",
+}
+_TIME_DIRECTIVES = _DATE_DIRECTIVES | {
+    "H": lambda parts: f"{parts[_SECONDS] // 3600:02}",
+    "I": lambda parts: f"{parts[_SECONDS] // 3600 % 12 or 12:02}",
+    "p": lambda parts: "AM" if parts[_SECONDS] < DAY_SECONDS // 2 else "PM",
+    "M": lambda parts: f"{parts[_SECONDS] // 60 % 60:02}",
+    "S": lambda parts: f"{parts[_SECONDS] % 60:02}",
+    "L": lambda parts: f"{parts[_NANOS] // 1_000_000:03}",
+    "f": lambda parts: f"{parts[_NANOS] // 1000:06}",
+    "z": lambda parts: _offset_text(parts[_OFFSET_S]),
+}
+
+
+def _filled(rt: Runtime, pattern: str, parts: _Parts) -> str:
     rt.charge(_FORMAT_STEPS + 2 * pattern.count("%"))
+    parse = _parse_short if len(pattern) <= _SHORT_PATTERN_CHARS else _parse
+    fields, text = parse(pattern, len(parts) > _SECONDS)
+    pieces: list[str] = []
+    for before, directive, is_padded in fields:
+        value = directive(parts)
+        pieces += before, value if is_padded else value.lstrip("0") or "0"
+    text = "".join(pieces) + text
+    return text if text.isascii() and len(text) <= _SHORT_PATTERN_CHARS else checked_string(text)
 
-    def text_of(found: re.Match[str]) -> str:
-        directive = found[0]
-        if directive == "%%":
-            return "%"
-        if (text := texts.get(directive[-1])) is None:
-            known = " ".join(f"%{letter}" for letter in texts)
+
+def _parse(pattern: str, has_time: bool) -> tuple[list[tuple[str, Any, bool]], str]:
+    """Return the text before each directive, its function and its padding, and the last text."""
+    directives = _TIME_DIRECTIVES if has_time else _DATE_DIRECTIVES
+    fields = []
+    end = 0
+    for found in _DIRECTIVE.finditer(pattern):
+        directive = (lambda _: "%") if found[0] == "%%" else directives.get(found[0][-1])
+        if directive is None:
+            known = " ".join(f"%{letter}" for letter in directives)
             raise invalid_argument(
-                "pattern", f"`{directive}` at index {found.start()} is not one of {known} %%"
+                "pattern", f"`{found[0]}` at index {found.start()} is not one of {known} %%"
             )
-        return text if len(directive) == 2 else text.lstrip("0") or "0"
+        fields.append((pattern[end : found.start()], directive, len(found[0]) == 2))
+        end = found.end()
+    return fields, pattern[end:]
 
-    return checked_string(_DIRECTIVE.sub(text_of, pattern))
+
+_parse_short = lru_cache(maxsize=64)(_parse)  # A report uses one pattern for all its rows.
 
 
 @method("UUID", "random", "() => String", effect=OBSERVATION, extension=True)
@@ -211,6 +231,7 @@ def random_uuid(rt: Runtime, this: Any) -> str:
     if rt.context.random_bytes is None:
         raise query_error("invalid_effect", "An indexed computed field cannot call `random`.")
     rt.refuse_if_live("The result of `random`")
+    rt.require_rows("random")
     rt.unique_values += 1
     raw = bytearray(rt.context.random_bytes(16))
     raw[6], raw[8] = raw[6] & 0x0F | 0x40, raw[8] & 0x3F | 0x80  # the version and the variant

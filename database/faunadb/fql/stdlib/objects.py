@@ -309,6 +309,7 @@ def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
     rt.charge(4)
     if rt.context.function_role and rt.caller.role not in SERVER_ROLES:
         return
+    rt.require_rows("dbg" if long else "log")
     if len(rt.log) >= LOG_LINES_MAX:
         raise OverBudget("log")
     rt.log.append(LogLine(text, (0, 0), long))
@@ -321,6 +322,7 @@ def new_id(rt: Runtime, this: Any) -> Id:
     newId() == newId() // => false
     """
     rt.refuse_if_live("The result of `newId`")
+    rt.require_rows("newId")
     rt.unique_values += 1
     return Id(rt.view.new_id())
 

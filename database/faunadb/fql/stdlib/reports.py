@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.aggregates import ACCUMULATORS, Aggregate, Report, aggregate_all
+from faunadb.fql.executor.batches.control import batched
 from faunadb.fql.executor.sets import GroupSet, values_of
 from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.fql.runtime.registry import FUNCTION_TYPES, check_callback_arity, method
@@ -58,8 +59,11 @@ def _parse_aggregate(rt: Runtime, name: str, description: Any) -> Aggregate:
 
 def _aggregate(rt: Runtime, kind: str, source: SetValue, selector: Any) -> Any:
     report = Report(kind, None, [(kind, kind, selector)], rt.explicit_at)
-    scan = partial(aggregate_all, rt, kind, selector, values_of(rt, source, selector, report.at))
-    return rt.planner.aggregated(rt, source, report, scan)
+
+    def scan() -> Any:
+        return aggregate_all(rt, kind, selector, values_of(rt, source, selector, report.at))
+
+    return rt.planner.aggregated(rt, source, report, partial(batched, rt, scan))
 
 
 @method(

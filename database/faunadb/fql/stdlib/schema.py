@@ -345,6 +345,7 @@ def verify(rt: Runtime, this: Doc, secret: str) -> bool:
 
 def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
     """Compare a password with a credential's hash, once in an evaluation, and record the result."""
+    rt.require_rows("verify")
     state = rt.context.passwords or PasswordState()
     checks = state.checks
     digest = digest_of(credential.data.get("password_hash"), password)

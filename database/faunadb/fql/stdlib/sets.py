@@ -38,6 +38,7 @@ from faunadb.fql.executor.sets import (
     SingleSet,
     TakeSet,
     WhereSet,
+    count_of,
     iterate,
     parts_of,
     read_all,
@@ -350,7 +351,7 @@ def count(rt: Runtime, this: SetValue) -> int:
     Book.where(.genre == "novel").count() // => 2
     """
     this = without_order(rt, this)
-    scan = partial(filtering_first, rt, this, lambda source: source.count(rt))
+    scan = partial(filtering_first, rt, this, partial(count_of, rt))
     found: int = rt.planner.aggregated(rt, this, _COUNT, scan)
     return found
 

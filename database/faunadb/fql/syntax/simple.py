@@ -5,9 +5,8 @@
     Junction("&&", (Operation(">=", FieldPath(("age",)), Captured(0)),
                     MethodCall("includes", FieldPath(("tags",)), (Constant("new"),))))
 
-The query planner reads it to choose an index, and block scans evaluate it for many documents at
-once. `LambdaCode.term` holds it. Any other expression is `Opaque`, so the simple operands of an
-`&&` remain visible next to those that are not.
+The query planner reads it to choose an index. `LambdaCode.term` holds it. Any other expression is
+`Opaque`, so the simple operands of an `&&` remain visible next to those that are not.
 
 Note: a term describes syntax only. A name in a path may be a computed field, a built-in member
 such as `id` or `length`, or a field behind a reference. A path through null is an error.
@@ -22,6 +21,10 @@ from faunadb.fql.syntax.nodes import Expr, Link
 
 THIS = "this'"  # The implicit parameter of a short lambda or a projection.
 _LINKS_MAX = 8  # A longer chain is opaque, which limits the depth of a term.
+# Methods of strings and arrays that neither call a function nor read a document.
+_CHEAP_METHODS = frozenset(
+    {"includes", "startsWith", "endsWith", "toLowerCase", "toUpperCase", "isEmpty", "nonEmpty"}
+)
 
 
 def placeholder_name(index: int) -> str:
@@ -167,6 +170,26 @@ def conjuncts(term: Term) -> list[Term]:
     if isinstance(term, Junction) and term.operator == "&&":
         return [part for operand in term.operands for part in conjuncts(operand)]
     return [term]
+
+
+def is_cheap(term: Term) -> bool:
+    """Return whether `term` only combines and compares fields, captured values and constants."""
+    match term:
+        case FieldPath() | Constant() | Captured():
+            return True
+        case ArrayOf(parts) | ObjectOf(_, parts) | Junction(_, parts):
+            return all(map(is_cheap, parts))
+        case Not(operand):
+            return is_cheap(operand)
+        case Operation(_, left, right):
+            return is_cheap(left) and is_cheap(right)
+        case MethodCall(name, receiver, arguments):
+            return name in _CHEAP_METHODS and all(map(is_cheap, (receiver, *arguments)))
+        case Opaque(nodes.Chain(nodes.Variable("Query"), (nodes.Method("identity", ()),)), True):
+            return True
+        case Opaque(nodes.Chain(nodes.Variable("Time" | "Date"), (nodes.Call((text,)),)), True):
+            return type(text) is nodes.Literal
+    return False
 
 
 class ArrayField(msgspec.Struct, frozen=True, gc=False):

@@ -11,6 +11,7 @@ import msgspec
 
 from faunadb.model.schema import IndexDefinition
 
+BY_ROW = "by row"  # The operation for work that the plain evaluator does in place of a batch.
 NAMES_MAX = 8  # The reads that the slow-query log names.
 SAMPLE_CHARACTERS_MAX = 300  # Of the plan and of the hint that are kept for a query shape.
 # Why a read was planned with its values. See "Prepared plans" in `docs/reference/query-planner.md`.
@@ -25,6 +26,7 @@ class Access(msgspec.Struct, omit_defaults=True):
     index: str = ""
     times: int = 0
     documents: int | None = None
+    reason: str = ""  # Why something was evaluated `BY_ROW`.
     unprepared: Unprepared | None = None
 
     def counting(self, elements: Iterator[Any]) -> Iterator[Any]:

@@ -1,8 +1,8 @@
 """Multi-version scans that process a block of key-value pairs at a time.
 
 The loops over a block run inside `map` and `compress`, which is several times faster than a Python
-loop. A scan reads ahead of its consumer by up to one block. The event loop therefore uses blocks
-only where the consumer is known to need them, as for a count or a page.
+loop. A scan reads ahead of its consumer by up to one block, so its first block is no larger than
+what the consumer is known to need.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -123,6 +123,11 @@ class TaggedBlock(Block, frozen=True):
     """Versions that are not deletions. `tags` includes the tag of each."""
 
     tags: set[int]
+
+
+def tagged_block(block: Block) -> TaggedBlock:
+    """Return a block of live versions with their tags."""
+    return TaggedBlock(block.keys, block.raws, set(map(tag_of, block.raws)))
 
 
 class LiveBlock(TaggedBlock, frozen=True):

@@ -2,7 +2,7 @@
 
 Invariants:
 - Every read is recorded, including lookups that find nothing. The exception is the count with which
-  a text search estimates the rarity of a word (`first_keys`).
+  a text search estimates the rarity of a word (`first_pairs`).
 - A recorded range grows as its scan is consumed, so an unfinished scan depends only on the keys
   that it has returned.
 - A scan sees the buffered writes from before it began. A query can therefore modify the set that it
@@ -11,9 +11,10 @@ Invariants:
 Note: a buffered version has no timestamp yet, so its `ts` is None.
 """
 
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 
 from sortedcontainers import SortedList
 
@@ -26,9 +27,11 @@ from faunadb.store.keyspace.blocks import (
     BlockReader,
     LiveBlock,
     LiveBlocks,
+    growing_blocks,
     live_block,
     newest_blocks,
     prefix_of,
+    take_block,
 )
 from faunadb.store.keyspace.mvcc import BUFFERED, NO_TTL, Pair, Version
 from faunadb.store.keyspace.ports import Reader
@@ -42,6 +45,7 @@ FOUND_BYTES_MAX = 16 * 1024  # The stored versions that a query keeps, besides t
 DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth remembering.
 DEAD_RUNS_MAX = 64  # Per query.
 _FIRST_BLOCK_KEYS_MAX = 128
+_REVERSE_BLOCK_BYTES = 16 * 1024  # Such a block is filled pair by pair, so its size gains little.
 
 
 class TransactionTooLarge(QueryError):
@@ -234,7 +238,7 @@ class Buffer:
         return pair
 
     def live_blocks(
-        self, start: bytes, end: bytes, past: int | None, count: int = 1
+        self, start: bytes, end: bytes, past: int | None, count: int, *, reverse: bool = False
     ) -> LiveBlocks | None:
         """Return the result of `live_pairs` in blocks, or None if it must be read pair by pair.
 
@@ -242,27 +246,27 @@ class Buffer:
         block has up to `count` pairs.
         """
         if past is not None:
-            stored = newest_blocks(self.reader, start, end, past, count)
+            stored = _newest_blocks(self.reader, start, end, past, count, reverse=reverse)
             blocks = (live_block(block, past) for block in stored)
             return ((block, None) for block in blocks if block.keys)
-        return None if self.own_between(start, end) else self._live_blocks(start, end, count)
+        if self.own_between(start, end):
+            return None
+        return self._live_blocks(_Span(start, end, reverse=reverse), count)
 
-    def _live_blocks(self, start: bytes, end: bytes, count: int) -> LiveBlocks:
-        span = _Span(start, end)
+    def _live_blocks(self, span: _Span, count: int) -> LiveBlocks:
         span.last = b""
         self._spans.append(span)
 
         def record(block: LiveBlock, first: int, last: int) -> None:
             span.last = block.keys[last - 1]
             if block.has_ttl:
-                for raw in block.raws[first:last]:
-                    self._check_visible(raw)
+                self.record_expiry(block.raws[first:last])
 
         # Dead runs are tracked as in `live_pairs`, but not inside a block.
         run_after = b""
         last_dead = b""
         dead_count = 0
-        for newest in self._stored_blocks(start, end, count):
+        for newest in self._stored_blocks(span, count):
             block = live_block(newest, self.ts)
             if leading := newest.keys.index(block.keys[0]) if block.keys else len(newest):
                 last_dead = newest.keys[leading - 1]
@@ -275,20 +279,23 @@ class Buffer:
         self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
 
-    def first_keys(
-        self, start: bytes, end: bytes, past: int | None, count: int, *, is_recorded: bool
-    ) -> list[bytes]:
-        """Return the first `count` keys of `live_blocks`. Only `is_recorded` makes them a read."""
+    def first_pairs(
+        self, start: bytes, end: bytes, past: int | None, count: int, *, is_recorded: bool = True
+    ) -> Block:
+        """Return the first `count` pairs of `live_blocks`. Only `is_recorded` makes them a read."""
         span_count = len(self._spans)
         valid_before = self.valid_before
         blocks = self.live_blocks(start, end, past, min(count, _FIRST_BLOCK_KEYS_MAX))
-        found = [] if blocks else [key for key, _ in islice(self.live_pairs(start, end), count)]
+        found = Block([], [])
+        if blocks is None:
+            found = take_block(self.live_pairs(start, end), count, sys.maxsize)
         for block, record in blocks or ():
-            taken = block.keys[: count - len(found)]
-            found += taken
+            taken = min(len(block.keys), count - len(found.keys))
+            found.keys.extend(block.keys[:taken])
+            found.raws.extend(block.raws[:taken])
             if record is not None:
-                record(0, len(taken))
-            if len(found) == count:
+                record(0, taken)
+            if len(found.keys) == count:
                 break
         if not is_recorded:
             del self._spans[span_count:]
@@ -300,9 +307,14 @@ class Buffer:
         if start < end:
             self._spans.append(_Span(start, end))
 
-    def record_point_reads(self, version_keys: Iterable[bytes]) -> None:
-        """Add the prefixes of these keys to the read set, for lookups that bypass this buffer."""
-        self._points.update(map(prefix_of, version_keys))
+    def record_point_reads(self, prefixes: Iterable[bytes]) -> None:
+        """Add `prefixes` to the read set, for lookups that bypass this buffer."""
+        self._points.update(prefixes)
+
+    def record_expiry(self, raws: Iterable[bytes]) -> None:
+        """Lower `valid_before` to the TTLs of live versions that were read without this buffer."""
+        for raw in raws:
+            self._check_visible(raw)
 
     def take_over_reads(self, saved: SavedView) -> None:
         """Add the reads of `saved` to the read set, as if this query had made them."""
@@ -359,10 +371,12 @@ class Buffer:
         ranges.sort()  # in the worker, so that validation need not sort on the event loop
         return ReadSet(frozenset(self._points), tuple(ranges))
 
-    def _stored_blocks(self, start: bytes, end: bytes, count: int = 1) -> Iterator[Block]:
-        """Yield the result of `newest_blocks` outside the known dead ranges."""
-        for low, high in self._known_dead.gaps(start, end) if self._known_dead else [(start, end)]:
-            yield from newest_blocks(self.reader, low, high, self.ts, count)
+    def _stored_blocks(self, span: _Span, count: int) -> Iterator[Block]:
+        """Yield the newest versions outside the known dead ranges."""
+        known = self._known_dead
+        gaps = known.gaps(span.start, span.end) if known else [(span.start, span.end)]
+        for low, high in reversed(gaps) if span.reverse else gaps:
+            yield from _newest_blocks(self.reader, low, high, self.ts, count, reverse=span.reverse)
 
     def _merged(self, span: _Span) -> Iterator[Pair]:
         """Return the newest stored or buffered version of each prefix, even if it is dead."""
@@ -371,7 +385,7 @@ class Buffer:
         reverse = span.reverse
         known = self._known_dead
         if not reverse and isinstance(self.reader, BlockReader):
-            blocks = self._stored_blocks(start, end)
+            blocks = self._stored_blocks(span, 1)
             stored: Iterator[Pair] = chain.from_iterable(map(_without_long_dead_run, blocks))
         elif known:
             gaps = known.gaps(start, end)
@@ -428,6 +442,15 @@ class Buffer:
         if self.valid_before is None or until < self.valid_before:
             self.valid_before = until
         return True
+
+
+def _newest_blocks(
+    reader: Reader, start: bytes, end: bytes, ts: int, count: int, *, reverse: bool
+) -> Iterator[Block]:
+    if not reverse:
+        return newest_blocks(reader, start, end, ts, count)
+    pairs = mvcc.newest_pairs(reader, start, end, ts, reverse=True)
+    return growing_blocks(pairs, count, _REVERSE_BLOCK_BYTES)
 
 
 def _without_long_dead_run(block: Block) -> Block:

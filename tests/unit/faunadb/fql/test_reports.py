@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import aggregates, blocks, pages, sets
+from faunadb.fql.executor import aggregates, pages, sets
+from faunadb.fql.executor.batches import control, operators
 from support.fql.engine_store import EngineStore
 
 SOURCES = ["T.all()", "T.byB()", "T.all().where(.a != 9)", "T.all().order(desc(.b))"]
@@ -42,7 +43,8 @@ def all_pages(store: EngineStore, query: str) -> tuple[list[Any], list[int]]:
 def _small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 7)
     monkeypatch.setattr(pages, "ELEMENTS_MAX", 7)
-    monkeypatch.setattr(blocks, "BATCH_ELEMENTS", 4)
+    monkeypatch.setattr(control, "BATCH_ROWS", 4)
+    monkeypatch.setattr(operators.Rows, "SIZE_MAX", 4)
 
 
 @pytest.mark.sampled(1)

@@ -1,7 +1,7 @@
 """Tests of the scans that avoid decoding, and of sorting in bounded memory.
 
-The differential tests run each query twice on one snapshot: as usual, and with every document
-decoded and authorized on its own, as for a role with a predicate.
+The differential tests run each query three times on one snapshot: in batches, by row, and with
+every document decoded and authorized on its own, as for a role with a predicate.
 """
 
 import json
@@ -13,14 +13,16 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import blocks, scans, sets
+from faunadb.fql.executor import scans, sets
+from faunadb.fql.executor.batches import control, operators
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
-from faunadb.store import documents, row_blocks, rows
-from faunadb.store.keyspace import keys
+from faunadb.store import documents, row_blocks
+from faunadb.store.keyspace import blocks, keys
 from faunadb.store.writes.effects import conflicts
 from support.effort import seeds
+from support.fql.batch_modes import plain_evaluator
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import (
     CALLERS,
@@ -76,16 +78,18 @@ def random_query(rng: random.Random, times: list[str]) -> str:
 
 
 def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
-    """Compare both evaluations of a query, and return its HTTP status."""
-    fast, effects = evaluate(store, text, who)
-    with pytest.MonkeyPatch.context() as patch:
+    """Compare the evaluations of a query, and return its HTTP status."""
+    batched, batched_effects = evaluate(store, text, who)
+    with plain_evaluator(), pytest.MonkeyPatch.context() as patch:
+        fast, effects = evaluate(store, text, who)
         patch.setattr(sets, "is_unrestricted", lambda *_: False)
         plain, expected = evaluate(store, text, who)
     note = f"{who}: {text}"
-    assert (plain.http_status, plain.data, plain.summary) == (
-        fast.http_status, fast.data, fast.summary,
-    ), note  # fmt: skip
-    assert (expected.writes, expected.deferred) == (effects.writes, effects.deferred), note
+    for found, done in ((fast, effects), (batched, batched_effects)):
+        assert (plain.http_status, plain.data, plain.summary) == (
+            found.http_status, found.data, found.summary,
+        ), note  # fmt: skip
+        assert (expected.writes, expected.deferred) == (done.writes, done.deferred), note
     assert expected.valid_before == effects.valid_before, note
     assert merged(expected.reads.ranges) == merged(effects.reads.ranges), note
     assert expected.reads.points >= effects.reads.points, note
@@ -109,9 +113,9 @@ def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch
     rng = random.Random(seed)
     monkeypatch.setattr(scans, "WHOLE_DOCUMENTS_MAX", rng.choice([0, 0, 2]))
     monkeypatch.setattr(scans, "SELECTED_FIELDS_MAX", rng.choice([2, 8]))
-    monkeypatch.setattr(rows, "BLOCK_ROWS", 3)
-    monkeypatch.setattr(rows, "FIRST_BLOCK_ENTRIES", 2)
-    monkeypatch.setattr(scans, "BATCH_MIN", 1 if seed % 4 else 8)
+    monkeypatch.setattr(blocks, "BLOCK_PAIRS_MAX", 3)
+    monkeypatch.setattr(row_blocks, "DECODER_FROM_ROWS", rng.choice([0, 0, 2]))
+    monkeypatch.setattr(control, "BATCH_ROWS_MIN", 3 if seed % 4 else 1)
     store, times = random_store(rng)
 
     statuses = Counter(
@@ -140,7 +144,7 @@ def test_scanned_document_is_read_again_when_privileges_time_or_data_change(
         ("server", "let d = T.byKind(1).first()!\nT.byId(1)!.update({n: 3})\nd.n"),
         ("server", f"let d = T.all().first()!\nat ({past}) {{ d.n }}"),
         ("server", "T.all().map(.moved).toArray()"),
-        ("server", "T.all().map(d => [d.moved].first()).toArray()"),  # This one uses no blocks.
+        ("server", "T.all().map(d => [d.moved].first()).toArray()"),
     ]:
         assert 200 == assert_same_as_plain(store, text, who), text
 
@@ -183,7 +187,7 @@ def large() -> EngineStore:
 def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """The IDs of the user documents that are decoded in full."""
     ids: list[int] = []
-    for module in (rows, documents):
+    for module in (row_blocks, documents):
 
         def decode(*args: Any, inner: Any = module.decode_version, **options: Any) -> Any:
             document = inner(*args, **options)
@@ -192,12 +196,14 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
         monkeypatch.setattr(module, "decode_version", decode)
 
-    def decode_all(*args: Any) -> Any:
-        payloads = row_blocks.plain_payloads(*args)
-        ids.extend(row_blocks.document_ids(args[0].keys) if payloads else [])
+    def decode_all(
+        block: Any, kind: type, *args: Any, inner: Any = row_blocks.plain_payloads
+    ) -> Any:
+        payloads = inner(block, kind, *args)
+        ids.extend(row_blocks.document_ids(block.keys) if payloads and kind is dict else [])
         return payloads
 
-    monkeypatch.setattr(rows, "plain_payloads", decode_all)
+    monkeypatch.setattr(row_blocks, "plain_payloads", decode_all)
     return ids
 
 
@@ -253,7 +259,7 @@ def test_scan_of_a_million_documents_fits_the_step_budget(large: EngineStore, te
 @pytest.mark.parametrize("seed", range(4))
 def test_head_of_sorted_set_matches_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = random.Random(seed), EngineStore()
-    monkeypatch.setattr(blocks, "BATCH_ELEMENTS", rng.choice([1, 3, 8]))
+    monkeypatch.setattr(operators.Rows, "SIZE_MAX", rng.choice([1, 3, 8]))
     for _ in range(15):
         items = [[rng.randrange(4), rng.randrange(4), n] for n in range(rng.randrange(60))]
         orderings = [(column, rng.random() < 0.5) for column in range(rng.randrange(1, 3))]
@@ -297,13 +303,13 @@ def test_head_of_sorted_set_holds_few_documents(
             yield {"n": -n, "doc": Tracked()}, n
 
     monkeypatch.setattr(sets.AllSet, "elements", elements)
-    monkeypatch.setattr(sets.AllSet, "block_scan", lambda *_: None)
+    monkeypatch.setattr(sets.AllSet, "operator", lambda *_: None)
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 1000)
 
     response, _ = evaluate(large, f"T.all().order(.n).map(x => {{n: x.n}}){tail}")
 
     assert 200 == response.http_status
-    assert blocks.BATCH_ELEMENTS <= held["peak"] <= 3 * blocks.BATCH_ELEMENTS
+    assert operators.Rows.SIZE_MAX <= held["peak"] <= 3 * operators.Rows.SIZE_MAX
 
 
 def test_query_that_writes_can_page_through_head_of_large_sorted_set(

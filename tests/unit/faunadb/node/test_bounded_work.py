@@ -293,17 +293,23 @@ def test_index_build_passes_dead_documents_in_bounded_steps(
     assert 200 == run(queue, "Job.byM().count()")
 
 
-def test_query_that_waits_for_disk_moves_to_worker() -> None:
+@pytest.mark.parametrize(
+    ("text", "keys_between_checks"),
+    [("Job.all().count()", 64), ("if (Job.all().includes(0)) 0 else 150", 20)],
+    ids=["in batches", "by row"],
+)
+def test_query_that_waits_for_disk_moves_to_worker(text: str, keys_between_checks: int) -> None:
     leader = start()
-    leader.data("Set.sequence(0, 100).forEach(n => Job.create({n: n}))")
-    assert 100 == leader.data("Job.all().count()")
+    for _ in range(2):
+        leader.data("Set.sequence(0, 75).forEach(n => Job.create({n: n}))")
+    assert 150 == leader.data(text)
     store(leader).key_s = 5 * FAULT_S
 
-    outcomes, visited = submit_counted(leader, "Job.all().count()")
+    outcomes, visited = submit_counted(leader, text)
 
-    assert visited * 5 * FAULT_S <= CEILING_S + 0.1
+    assert (visited - keys_between_checks) * 5 * FAULT_S <= CEILING_S
     assert leader.workers.jobs
-    assert 100 == finish(leader, outcomes)
+    assert 150 == finish(leader, outcomes)
 
 
 def test_one_preemption_does_not_move_query_to_worker(monkeypatch: pytest.MonkeyPatch) -> None:

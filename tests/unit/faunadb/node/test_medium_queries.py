@@ -4,18 +4,19 @@ Each created or scanned document takes a fixed amount of virtual CPU time.
 """
 
 from collections import Counter
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from faunadb.fql.auth.credentials import decode_secret
-from faunadb.fql.executor.scans import CollectionScan
 from faunadb.node.overload import pauses
 from faunadb.node.overload.costs import CEILING_S, LIMITED_CEILING_S
 from faunadb.node.overload.pauses import OTHER_PLACES, PAUSED_BYTES_MAX, SLICE_S
+from faunadb.node.query import metered_reader
 from faunadb.node.requests import Caller, Outcome
 from faunadb.node.tenants.fair_queue import FairQueue
+from faunadb.store import rows
+from faunadb.store.row_blocks import DocumentBlock
 from faunadb.store.transaction import QueryView
 from support.node import Cluster
 from support.node.cluster import query
@@ -52,19 +53,22 @@ class World:
 
     def _charge_documents(self, monkeypatch: pytest.MonkeyPatch) -> None:
         put = QueryView.put
-        elements = CollectionScan.elements
+        read = DocumentBlock.read
 
         def slow_put(*arguments: Any, **options: Any) -> Any:
             self._work()
             return put(*arguments, **options)
 
-        def slow_elements(*arguments: Any) -> Iterator[Any]:
-            for element in elements(*arguments):
+        def slow_read(block: DocumentBlock, end: int) -> None:
+            for _ in range(block.read_count, end):
                 self._work()
-                yield element
+            read(block, end)
 
         monkeypatch.setattr(QueryView, "put", slow_put)
-        monkeypatch.setattr(CollectionScan, "elements", slow_elements)
+        monkeypatch.setattr(DocumentBlock, "read", slow_read)
+        # A real block takes about as long as one of these documents.
+        monkeypatch.setattr(metered_reader, "BLOCK_BYTES_ON_LOOP", 128)
+        monkeypatch.setattr(rows, "FIRST_BLOCK_ROWS", 1)
 
     def _work(self) -> None:
         self.cpu_s += DOCUMENT_S

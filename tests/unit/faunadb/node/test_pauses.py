@@ -293,7 +293,9 @@ def test_paused_write_indexes_the_time_at_which_it_commits(world: World, aggrega
 
 def test_write_that_conflicts_after_a_pause_reserves_nothing(world: World) -> None:
     world.data('Item.create({id: 0, ttl: Time.now().add(1, "second")}).id')
-    text = f"if (!Item.byId(0).exists()) {{ {IN_WORKER} }}\nItem.all().count()\nTotal.create({{}})"
+    text = (
+        f"if (!Item.byId(0).exists()) {{ {IN_WORKER} }}\nItem.all().includes(0)\nTotal.create({{}})"
+    )
     with world.paused(8, lambda: world.leader.submit(query(text, caller=SHOP))):
         world.cluster.tick(2 * SECONDS)
 
@@ -404,7 +406,7 @@ def test_paused_query_keeps_its_password_checks(world: World) -> None:
     assert (check,) == world.pause(COPY, 4, event).password_checks
 
 
-@pytest.mark.parametrize("text", [READ, COPY], ids=["read", "write"])
+@pytest.mark.parametrize("text", [READ, f"{READ}\n{COPY}"], ids=["read", "write"])
 def test_paused_query_holds_no_reader(world: World, text: str) -> None:
     store = store_of(world.leader)
     world.evaluations.now_s = stepping_clock(1)

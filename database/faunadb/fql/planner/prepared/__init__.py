@@ -3,7 +3,6 @@
     shapes    a filter without its values, once for each compiled function (pure)
     plans     the planner's choice for a shape, once for each version of a collection
     binding   the values of one read, and the lookups that the plan makes with them
-    ordered   the read of one such lookup in the order of a sort
 
 A read is planned with its values instead if they can change the choice, as null can. So are
 the reads of a restricted caller that gets hints or plans, because these must not show a proof.

@@ -131,10 +131,11 @@ class Statements:
     `cause` is why the last call of `bind` that returned None did so.
     """
 
-    __slots__ = ("_known", "cause")
+    __slots__ = ("_known", "_last", "cause")
 
     def __init__(self) -> None:
         self._known: dict[tuple[Any, ...], _Statement] = {}
+        self._last = _Statement()  # That of the last binding.
         self.cause: Unprepared = "method"
 
     def bind(
@@ -185,7 +186,29 @@ class Statements:
             return self._refuse("value")
         if plan.has_lists and prod(length_hint(one, 1) for one in arguments) > MERGED_LOOKUPS_MAX:
             return self._refuse("value")
+        self._last = statement
         return Binding(plan, arguments, source, filters, reader, at)
+
+    def bind_each(
+        self, rt: Runtime, sets: Sequence[SetValue]
+    ) -> "tuple[Binding, list[Any]] | None":
+        """Return the binding of the first set for no goal, and the `arguments` of each set or None.
+
+        The sets may differ only in the values that their filters capture, and in their terms.
+        """
+        if (first := self.bind(rt, sets[0], None)) is None:
+            return None
+        statement = self._last
+
+        def arguments_of(source: Any) -> list[Any] | None:
+            filters: tuple[WhereSet, ...] = ()
+            while type(source) is WhereSet:
+                filters = source, *filters
+                source = source.source
+            return _arguments(rt, statement, filters, source.coll)
+
+        rest = map(arguments_of, sets[1:]) if statement.operands else [[]] * (len(sets) - 1)
+        return first, [first.arguments, *as_filter(rt, first.reader, first.at, list, rest)]
 
     def _refuse(self, cause: Unprepared) -> Binding | None:
         self.cause = cause

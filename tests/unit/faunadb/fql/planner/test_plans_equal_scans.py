@@ -259,7 +259,8 @@ class Scenario:
 
     def both(self, text: str, who: str) -> tuple[dict[str, Any], dict[str, Any]]:
         """Return the responses of the planner and of plain scans, at the same time."""
-        store, explain = self.store, self.rng.random() < 0.2  # It turns off the block scans.
+        store = self.store
+        explain = self.rng.random() < 0.2
         with (
             store.as_worker() if self.rng.random() < 0.6 else nullcontext(),
             patch.object(evaluate, "plan_text", self._count_operations),
@@ -375,11 +376,11 @@ def test_planned_queries_equal_plain_scans() -> None:
     if not IS_SMALL:
         assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
         expected = {
+            "scan",
             "index",
             "merge",
             "text search",
             "id range",
-            "block scan",
             "valid",
             "conflict",
             "migrated",

@@ -112,6 +112,11 @@ def test_results_errors_and_cursors_are_those_of_the_original_code(
         assert outcome() == found
 
 
+def test_later_pages_use_the_index_of_a_captured_name(store: EngineStore) -> None:
+    after = store.data("sorted('n').map(.id).paginate(3).after")
+    assert ["byN"] == operations(store, "Set.paginate(after)", after=after)
+
+
 def test_query_specializes_a_function_once_for_each_name(store: EngineStore) -> None:
     text = "['n', 'kind', 'n', 'n'].map(c => T.where(t => t[c] == 1).count())"
     first = measure(store, text, hints=False)

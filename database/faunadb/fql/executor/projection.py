@@ -9,7 +9,7 @@ error.
 
 from typing import Any
 
-from faunadb.fql.executor.pages import projected
+from faunadb.fql.executor.batches.calls import map_array
 from faunadb.fql.executor.sets import MapSet
 from faunadb.fql.runtime.documents import exists
 from faunadb.fql.runtime.state import (
@@ -31,7 +31,7 @@ def project(rt: Runtime, value: Any, function: Lambda) -> Any:
     if kind is Doc:
         return rt.call(function, (value,)) if exists(rt, value) else None
     if kind is list:
-        return projected(rt, function, value) or [rt.call(function, (item,)) for item in value]
+        return map_array(rt, function, value)
     if isinstance(value, SetValue):
         return MapSet(value, function, rt.explicit_at, value.size)
     if kind is EventSource:

@@ -1,0 +1,54 @@
+"""The start of a read in batches, and its repetition by the plain evaluator.
+
+A read cannot write, so it can be repeated. The first attempt stays in the read set and is charged
+for, but is left out of the statistics and of the plans.
+"""
+
+from collections.abc import Callable
+from copy import copy
+from typing import Any, TypeVar
+
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.state import NeedsRows, Runtime
+
+BATCH_ROWS = 512  # The most rows for which an expression is evaluated at once.
+BATCH_ROWS_MIN = 3  # For fewer rows, the plain evaluator is faster.
+T = TypeVar("T")
+
+
+def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
+    """Return `read(*args)`, during which sets are read in batches. It must have no effects.
+
+    Logins and indexed computed fields are evaluated by row, because their steps are limited.
+    """
+    if rt.is_batched is not None or rt.login is not None or rt.computing or rt.redefined:
+        return read(*args)
+    reads = rt.reads
+    own_reads = rt.own_reads
+    explained = rt.explained and {key: copy(access) for key, access in rt.explained.items()}
+    rt.is_batched = True
+    try:
+        return read(*args)
+    except NeedsRows as error:
+        reason = str(error)
+    except (QueryError, RecursionError):
+        reason = ""
+    finally:
+        rt.is_batched = None
+    rt.reads = reads
+    rt.own_reads = own_reads
+    if rt.explained is not None:
+        rt.explained = explained or {}
+    if reason:
+        rt.report_rows(reason)
+    return by_row(rt, read, *args)
+
+
+def by_row(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
+    """Return `read(*args)`, during which only the plain evaluator runs."""
+    saved = rt.is_batched
+    rt.is_batched = False
+    try:
+        return read(*args)
+    finally:
+        rt.is_batched = saved

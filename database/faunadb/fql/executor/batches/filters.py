@@ -1,0 +1,276 @@
+"""The operators that reject elements: `where`, and the authorization of a scan.
+
+An operator reads no more rows than its consumer is certain to take, so a selective filter would get
+only a few at a time. It therefore looks ahead at rows that have not been read yet, and evaluates
+its function for them without the right to read anything else.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
+from itertools import accumulate, compress, islice
+from typing import Any, TypeVar
+
+from faunadb.errors import Malformed, QueryError
+from faunadb.fql.executor.batches import control
+from faunadb.fql.executor.batches.calls import Memo, accepted
+from faunadb.fql.executor.batches.columns import Column, Repeated, places_of
+from faunadb.fql.executor.batches.documents import Documents, Joined, readable
+from faunadb.fql.executor.batches.operators import ALL, Batch, Operator, reported
+from faunadb.fql.executor.scans import Scan
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.runtime.state import OBSERVATION, NeedsRows, Runtime
+
+LOOK_AHEAD_FROM_ROWS = 2  # A filter looks ahead if it expects to reject at least this many rows.
+LOOK_AHEAD_STEPS_MAX = 256  # For each row, on average. It limits the work that may be wasted.
+SELECTIVE_ROWS = 16  # A filter is selective if it accepts one of this many rows.
+T = TypeVar("T")
+
+
+class Filter(Operator):
+    """The elements of `source` that pass `test`.
+
+    `row_count` elements of the source have been read. The consumer may set `rows_max` to end the
+    read there.
+    """
+
+    __slots__ = ("_ahead", "_pause_until", "_rejected", "memo", "row_count", "rows_max", "source")
+
+    def __init__(self, source: Operator) -> None:
+        self.source = source
+        self.memo: Memo = {}
+        self.row_count = 0
+        self.rows_max = ALL
+        self._rejected = 0
+        self._pause_until = 0  # After a failure, it does not look ahead before this `row_count`.
+        self._ahead: list[Any] = []  # The results of `test` for the next rows of the source.
+
+    def test(self, rt: Runtime, column: Column) -> list[Any]:
+        """Return whether to keep each row."""
+        raise NotImplementedError
+
+    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:
+        """Account for rows of the source that have been read."""
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        while self.row_count < self.rows_max:
+            if (batch := self._read(rt, wanted)) is None:
+                return None
+            if batch.column.size:
+                return batch
+        return None
+
+    def _read(self, rt: Runtime, wanted: int) -> Batch | None:
+        """Read rows up to the `wanted`-th one that passes, and return those that pass, if any."""
+        count = wanted if rt.is_batched else 1
+        if self._rejected and not self._ahead and wanted < control.BATCH_ROWS and rt.is_batched:
+            expected = wanted * (self.row_count + 1) // (self.row_count - self._rejected + 1)
+            if expected >= wanted + LOOK_AHEAD_FROM_ROWS:
+                self._look_ahead(rt, expected)
+        if ahead := self._ahead:
+            count = next(islice(compress(range(len(ahead)), ahead), wanted - 1, None), ALL) + 1
+            count = min(count, len(ahead))
+        if (batch := self.source.next(rt, min(count, self.rows_max - self.row_count))) is None:
+            return None
+        column, position = batch
+        keep = ahead[: column.size] or self.test(rt, column)
+        del ahead[: column.size]
+        places = places_of(keep, column.size)
+        self.row_count += column.size
+        self._rejected += column.size - len(places)
+        self.on_read(rt, len(places), column.size - len(places))
+        if len(places) == column.size:
+            return batch
+        kept = column.take(places) if places else Column([])
+        return Batch(kept, lambda place: position(places[place]))
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        while self._ahead or self._look_ahead(rt, count):
+            if places := places_of(self._ahead, len(self._ahead)):
+                column = self.source.peek(rt, len(self._ahead))
+                known = [place for place in places[:count] if column and place < column.size]
+                return column.take(known) if column and known else None
+            self._read(rt, 1)  # The consumer needs a later row, so it needs all of these.
+        return None
+
+    def _look_ahead(self, rt: Runtime, count: int) -> bool:
+        """Test up to `count` unread rows, and return whether that worked without reading."""
+        if self.row_count < self._pause_until:
+            return False
+        if (column := self.source.peek(rt, min(count, control.BATCH_ROWS))) is None:
+            return False
+        self._ahead = list(_without_reads(rt, self.test, column) or ())
+        if not self._ahead:
+            self._pause_until = 2 * (self.row_count + column.size)
+        return bool(self._ahead)
+
+
+def _without_reads(
+    rt: Runtime, evaluate: Callable[[Runtime, Column], T], column: Column
+) -> T | None:
+    """Evaluate rows that have not been read. Return None if that reads, fails or is expensive."""
+    saved = rt.steps_left, rt.refill, rt.effect_limit
+    allowed = rt.steps_left = min(rt.steps_left, column.size * LOOK_AHEAD_STEPS_MAX)
+    rt.checkpoint = 0
+    rt.refill = None
+    rt.effect_limit = OBSERVATION
+    try:
+        found = evaluate(rt, column)
+    except (NeedsRows, QueryError, OverBudget, Malformed):
+        found = None
+    finally:
+        used = allowed - max(0, rt.steps_left)
+        rt.steps_left, rt.refill, rt.effect_limit = saved
+        rt.checkpoint = rt.steps_left
+    rt.charge(used)
+    return found
+
+
+class Where(Filter):
+    """The elements that the `function` of a set with the time `at` accepts."""
+
+    __slots__ = ("_at", "_function", "_has_read", "_is_single")
+
+    def __init__(self, source: Operator, function: Any, at: int | None) -> None:
+        super().__init__(source)
+        self._function = function
+        self._at = at
+        self._has_read = False  # The function has read another document in its last batch.
+        self._is_single = False
+
+    def _read(self, rt: Runtime, wanted: int) -> Batch | None:
+        # `Regrouped` lets a selective filter look ahead only if it takes one element at a time.
+        if (
+            type(self.source) is Regrouped
+            and 1 < wanted < control.BATCH_ROWS
+            and not self._has_read
+        ):
+            kept = self.row_count - self._rejected
+            self._is_single |= self._rejected > SELECTIVE_ROWS * (kept + 1)
+        return super()._read(rt, 1 if self._is_single else wanted)
+
+    def test(self, rt: Runtime, column: Column) -> list[Any]:
+        # Once it may look ahead, a row must cause the same reads whether or not it has done so.
+        rows_min = 1 if self._rejected and not rt.exact_stats else control.BATCH_ROWS_MIN
+        predicate = Repeated(self._function, column.size)
+        reads = rt.own_reads
+        found = accepted(rt, predicate, column, self._at, self.memo, rows_min=rows_min)
+        self._has_read = rt.own_reads > reads
+        return found
+
+    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
+        if rt.hints is not None:
+            for _ in range(rejected):
+                rt.hints.on_rejection(self._function)
+
+
+class Authorize(Filter):
+    """The documents that the reader of `scan` may read. `on_hidden` gets the number of others."""
+
+    __slots__ = ("_on_hidden", "_scan")
+
+    def __init__(
+        self, source: Operator, scan: Scan, on_hidden: Callable[[int], None] | None = None
+    ) -> None:
+        super().__init__(source)
+        self._scan = scan
+        self._on_hidden = on_hidden
+
+    def test(self, rt: Runtime, column: Column) -> list[Any]:
+        assert isinstance(column, Documents)
+        return readable(rt, column, self._scan, self.memo)
+
+    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:
+        if self._on_hidden is not None:
+            self._on_hidden(rejected)
+        rt.own_reads += kept * self._scan.is_counted
+
+
+class Regrouped(Operator):
+    """The readable documents of `source` in batches whose sizes do not depend on hidden ones.
+
+    The reads of a function, and so the statistics and the plans, depend on the sizes of its
+    batches. How far `peek` can see depends on hidden documents, so it is allowed only for a
+    consumer that takes one element at a time.
+    """
+
+    __slots__ = ("_has_ended", "_is_single", "_peeked", "_pending", "_source")
+    PARTS_MAX = 16  # Each part keeps a block in memory.
+
+    def __init__(self, source: Operator) -> None:
+        self._source = source
+        self._pending: list[Batch] = []
+        self._has_ended = False
+        self._is_single = False
+        self._peeked = 0  # The elements that the consumer has seen, and not taken yet.
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        if rt.hints is not None:
+            return None  # A function adds hints for the rows at which it looks ahead.
+        if self._pending or not self._is_single or (column := self._source.peek(rt, count)) is None:
+            return None
+        self._peeked = max(self._peeked, column.size)
+        return column
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        self._is_single = wanted <= max(1, self._peeked)
+        self._peeked = max(0, self._peeked - wanted)
+        size = min(wanted, control.BATCH_ROWS)
+        parts = self._pending
+        count = sum([part.column.size for part in parts])
+        while count < size and not self._has_ended:
+            if len(parts) == self.PARTS_MAX:
+                parts = [_copied(_joined(parts))]
+            if (batch := self._source.next(rt, wanted - count)) is None:
+                self._has_ended = True
+            else:
+                parts.append(batch)
+                count += batch.column.size
+        self._pending = []
+        if count > size:
+            last = parts.pop()
+            cut = last.column.size - (count - size)
+            parts.append(_part_of(last, range(cut)))
+            self._pending = [_part_of(last, range(cut, last.column.size))]
+        return _joined(parts) if parts else None
+
+
+def _part_of(batch: Batch, places: range) -> Batch:
+    column, position = batch
+    return Batch(column.take(places), lambda place: position(places[place]))
+
+
+def _joined(parts: list[Batch]) -> Batch:
+    if len(parts) == 1:
+        return parts[0]
+    columns: list[Any] = [part.column for part in parts]
+    starts = [0, *accumulate([column.size for column in columns])]
+
+    def position(place: int) -> Any:
+        number = bisect_right(starts, place) - 1
+        return parts[number].position(place - starts[number])
+
+    if all(isinstance(column, Documents) for column in columns):
+        return Batch(Joined(columns), position)
+    return Batch(Column([value for column in columns for value in column.values()]), position)
+
+
+def _copied(batch: Batch) -> Batch:
+    """Return the same elements without a reference to their blocks."""
+    column, position = batch
+    values = column.values()
+    copy = Documents(values, column.scans) if isinstance(column, Documents) else Column(values)
+    return Batch(copy, list(map(position, range(column.size))).__getitem__)
+
+
+def authorized(
+    rt: Runtime, operator: Operator, scan: Scan, report: Sequence[Any], *, is_readable: bool
+) -> Operator:
+    """Return the readable documents of a scan. `report` has the last arguments of `reported`.
+
+    As in `report_authorized`, the other documents count only for an admin.
+    """
+    if is_readable:
+        return reported(rt, operator, *report)
+    if rt.exact_stats:
+        return Authorize(reported(rt, operator, *report), scan)
+    return Regrouped(reported(rt, Authorize(operator, scan), *report))

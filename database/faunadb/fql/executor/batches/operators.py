@@ -1,0 +1,354 @@
+"""The operators of a plan. Each takes batches from its source, and returns batches.
+
+The consumer of an operator says how many more elements it is certain to take. An operator reads no
+more than that requires, so the rows beyond a limit are neither evaluated nor in the read set.
+"""
+
+import sys
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from enum import Enum
+from functools import partial
+from itertools import islice, repeat
+from typing import Any, NamedTuple
+
+from faunadb.fql.executor.batches import control
+from faunadb.fql.executor.batches.calls import Memo, mapped
+from faunadb.fql.executor.batches.columns import Column, Repeated, varying
+from faunadb.fql.executor.batches.documents import Scanned
+from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, IndexScan, Scan
+from faunadb.fql.runtime.budget import ROW_STEPS
+from faunadb.fql.runtime.state import Runtime, SetValue
+from faunadb.fql.runtime.view import RowBlock
+from faunadb.model.schema import IndexDefinition
+
+ALL = sys.maxsize  # The number of elements that a consumer of the whole set wants.
+_UNCOUNTED = repeat(None)
+Blocks = Callable[[Callable[[], int]], Iterator[RowBlock]]  # As `DocumentRows.blocks`.
+
+
+class Demand(Enum):
+    """How much of a set its consumer reads. A `COUNT` needs all elements, but not their values."""
+
+    SOME = 1
+    WHOLE = 2
+    COUNT = 3
+
+    @property
+    def with_values(self) -> "Demand":
+        return Demand.WHOLE if self is Demand.COUNT else self
+
+
+class Batch(NamedTuple):
+    """Consecutive elements of a set. `position(place)` returns the position of one of them."""
+
+    column: Column
+    position: Callable[[int], Any]
+
+
+class Operator:
+    """One read of a set."""
+
+    __slots__ = ()
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        """Read and return between one and `wanted` elements, or return None at the end."""
+        raise NotImplementedError
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:  # noqa: ARG002
+        """Return up to `count` elements that `next` will return, or None if that is not known.
+
+        The consumer must be certain to take one more. The others do not count as read.
+        """
+        return None
+
+
+class Unusual(Exception):
+    """An operator has met data that it cannot handle. A `Fallback` continues without it."""
+
+
+def open_set(rt: Runtime, source: SetValue, after: Any, demand: Demand) -> Operator:
+    """Return the operator for the elements of `source` after the position `after`."""
+    found = source.operator(rt, after, demand) if rt.is_batched else None
+    return Rows(source.elements(rt, after)) if found is None else found
+
+
+def batches_of(rt: Runtime, operator: Operator, count: int = ALL) -> Iterator[Batch]:
+    """Yield the first `count` elements of `operator`."""
+    while count > 0 and (batch := operator.next(rt, count)) is not None:
+        count -= batch.column.size
+        yield batch
+
+
+class Evaluated(NamedTuple):
+    """A batch, and the results of some functions for its elements."""
+
+    columns: list[list[Any]]
+    batch: Batch
+
+
+def evaluated(
+    rt: Runtime, operator: Operator, functions: Sequence[Any], at: int | None
+) -> Iterator[Evaluated]:
+    """Apply the callbacks of a set with the time `at` to all elements. None is the identity."""
+    calls: list[tuple[Any, Memo]] = [(function, {}) for function in functions]
+    for batch in batches_of(rt, operator):
+        column = batch.column
+        results = [
+            column if one is None else mapped(rt, Repeated(one, column.size), column, at, memo)
+            for one, memo in calls
+        ]
+        yield Evaluated([result.values() for result in results], batch)
+
+
+class Wanted:
+    """The number of further elements that a consumer is certain to take, for an iterator to see."""
+
+    __slots__ = ("count",)
+
+    def __init__(self) -> None:
+        self.count = 1
+
+    def __call__(self) -> int:
+        return self.count
+
+
+class Rows(Operator):
+    """The elements and positions that are yielded by row, collected into batches.
+
+    It keeps `wanted` up to date, if the elements come from `elements_of` another operator.
+    """
+
+    __slots__ = ("_elements", "_wanted")
+    SIZE_MAX = 256  # It determines which of several errors of a report is the first.
+
+    def __init__(self, elements: Iterator[tuple[Any, Any]], wanted: Wanted | None = None) -> None:
+        self._elements = elements
+        self._wanted = wanted
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:  # noqa: ARG002
+        if self._wanted is not None:
+            self._wanted.count = wanted
+        if not (found := list(islice(self._elements, min(wanted, self.SIZE_MAX)))):
+            return None
+        values, positions = zip(*found, strict=True)
+        return Batch(Column(list(values)), positions.__getitem__)
+
+
+def elements_of(rt: Runtime, operator: Operator, wanted: Wanted) -> Iterator[tuple[Any, Any]]:
+    """Yield the elements of `operator` and their positions, for code that works by row."""
+    while (batch := operator.next(rt, max(1, wanted.count))) is not None:
+        wanted.count -= batch.column.size
+        positions = map(batch.position, range(batch.column.size))
+        yield from zip(batch.column.values(), positions, strict=True)
+
+
+class BlockScan(Operator):
+    """The documents in the `blocks` of `scan`, which retain the read time `at`.
+
+    Unless `is_readable`, they must pass `Authorize` before any function of the query sees them.
+    """
+
+    __slots__ = (
+        "_at", "_author", "_block", "_blocks", "_is_counted", "_row_steps", "_scan", "_wanted",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        rt: Runtime,
+        scan: Scan,
+        blocks: Blocks,
+        at: int | None,
+        demand: Demand,
+        *,
+        is_readable: bool,
+    ) -> None:
+        is_index = type(scan) is IndexScan
+        self._scan = scan
+        self._wanted = Wanted()
+        self._blocks = blocks(self._wanted)
+        self._block: RowBlock | None = None
+        self._at = at
+        self._author = scan.reader if is_index else rt.context
+        self._is_counted = is_readable and scan.is_counted
+        self._row_steps = COUNTED_ENTRY_STEPS if is_index and demand is Demand.COUNT else ROW_STEPS
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if (column := self._unread(wanted, wanted)) is None:
+            return None
+        block = self._block
+        assert block is not None
+        block.read(block.read_count + column.size)
+        rt.reads += column.size
+        rt.own_reads += column.size * self._is_counted
+        rt.charge(column.size * self._row_steps)
+        rt.charge_bytes_read()
+        return Batch(column, column.position)
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:  # noqa: ARG002
+        return self._unread(1, count)
+
+    def _unread(self, wanted: int, count: int) -> Scanned | None:
+        block = self._block
+        if block is None or block.read_count == len(block):
+            self._wanted.count = wanted
+            if (block := next(self._blocks, None)) is None:
+                return None
+            self._block = block
+        end = min(len(block), block.read_count + min(count, control.BATCH_ROWS))
+        return Scanned(self._scan, block, range(block.read_count, end), self._at, self._author)
+
+
+class Map(Operator):
+    """The results of the `function` of a set with the time `at`."""
+
+    __slots__ = ("_at", "_function", "_memo", "_source")
+
+    def __init__(self, source: Operator, function: Any, at: int | None) -> None:
+        self._source = source
+        self._function = function
+        self._at = at
+        self._memo: Memo = {}
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if (batch := self._source.next(rt, wanted)) is None:
+            return None
+        function = Repeated(self._function, batch.column.size)
+        found = mapped(rt, function, batch.column, self._at, self._memo)
+        return Batch(varying(found), batch.position)
+
+
+class Drop(Operator):
+    """The elements of `source` after the first `count`."""
+
+    __slots__ = ("_count", "_source")
+
+    def __init__(self, source: Operator, count: int) -> None:
+        self._source = source
+        self._count = count
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        deque(batches_of(rt, self._source, self._count), maxlen=0)
+        self._count = 0
+        return self._source.next(rt, wanted)
+
+
+class Numbered(Operator):
+    """At most `limit` elements. `position(number, inner)` is the position of each.
+
+    `number` counts the elements from 1, and `inner` is the position in `source`.
+    """
+
+    __slots__ = ("_count", "_limit", "_position", "_source")
+
+    def __init__(
+        self, source: Operator, position: Callable[[int, Any], Any], limit: int = ALL
+    ) -> None:
+        self._source = source
+        self._position = position
+        self._limit = limit
+        self._count = 0
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        before = self._count
+        if before >= self._limit:
+            return None
+        if (batch := self._source.next(rt, min(wanted, self._limit - before))) is None:
+            return None
+        self._count += batch.column.size
+        position = self._position
+        inner = batch.position
+        return Batch(batch.column, lambda place: position(before + place + 1, inner(place)))
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        left = self._limit - self._count
+        return self._source.peek(rt, min(count, left)) if left > 0 else None
+
+
+class Chain(Operator):
+    """The elements of several operators, each of which is opened when it is reached."""
+
+    __slots__ = ("_current", "_rest")
+
+    def __init__(self, operators: Iterator[Operator]) -> None:
+        self._rest = operators
+        self._current: Operator | None = None
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        while self._current is None or (batch := self._current.next(rt, wanted)) is None:
+            self._current = next(self._rest, None)
+            if self._current is None:
+                return None
+        return batch
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        return None if self._current is None else self._current.peek(rt, count)
+
+
+class Fallback(Operator):
+    """The elements of `source` until it raises `Unusual`, and then those of `rest`.
+
+    `rest` gets the number of elements so far, and the position of the last one or None.
+    """
+
+    __slots__ = ("_count", "_last", "_rest", "_source")
+
+    def __init__(
+        self, source: Operator, rest: Callable[[int, Any], Iterator[tuple[Any, Any]]]
+    ) -> None:
+        self._source = source
+        self._rest = rest
+        self._count = 0
+        self._last: Batch | None = None
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        try:
+            batch = self._source.next(rt, wanted)
+        except Unusual:
+            batch = self._switch().next(rt, wanted)
+        if batch is not None:
+            self._count += batch.column.size
+            self._last = batch
+        return batch
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        try:
+            return self._source.peek(rt, count)
+        except Unusual:
+            return self._switch().peek(rt, count)
+
+    def _switch(self) -> Operator:
+        last = self._last
+        position = None if last is None else last.position(last.column.size - 1)
+        self._source = Rows(self._rest(self._count, position))
+        return self._source
+
+
+class Observed(Operator):
+    """The elements of `source`. `observe` gets each batch of them, for hints and plans."""
+
+    __slots__ = ("_observe", "_source")
+
+    def __init__(self, source: Operator, observe: Callable[[Column], Any]) -> None:
+        self._source = source
+        self._observe = observe
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if (batch := self._source.next(rt, wanted)) is not None:
+            self._observe(batch.column)
+        return batch
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        return self._source.peek(rt, count)
+
+
+def reported(
+    rt: Runtime, operator: Operator, operation: str, source: Any, index: IndexDefinition | None
+) -> Operator:
+    """Add a read to the plan of the query, as `Runtime.report` does."""
+    counter = rt.report(operation, source, index, _UNCOUNTED)
+    return operator if counter is _UNCOUNTED else Observed(operator, partial(_advance, counter))
+
+
+def _advance(counter: Iterator[None], column: Column) -> None:
+    deque(islice(counter, column.size), maxlen=0)

@@ -1,0 +1,273 @@
+"""Subqueries: the read of one set for each row of a batch, as a single operation.
+
+The sets of one place in the code have the same shape. Their elements are read as one column, in
+which each set has a group of consecutive rows, and their functions are applied to that column. The
+planner reads the lookups (`planner/groups.py`). A set that it leaves out is read by itself.
+"""
+
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from faunadb.fql.executor.aggregates import Report, aggregate_all, aggregate_groups
+from faunadb.fql.executor.batches import control
+from faunadb.fql.executor.batches.calls import accepted, mapped
+from faunadb.fql.executor.batches.columns import (
+    Column,
+    Repeated,
+    owners,
+    places_of,
+    rows_of,
+    shared,
+    split,
+)
+from faunadb.fql.executor.batches.operators import ALL, Demand
+from faunadb.fql.executor.sets import (
+    AllSet,
+    GroupSet,
+    IndexSet,
+    MapSet,
+    OrderSet,
+    TakeSet,
+    WhereSet,
+)
+from faunadb.fql.runtime.registry import METHODS, Method
+from faunadb.fql.runtime.state import READ, Collection, Lambda, Runtime, SetValue
+
+SETS_MAX = 64  # The sets that are read together.
+_source_of, _function_of = attrgetter("source"), attrgetter("function")
+# The fields in which the sets of one subquery must be identical. Integers need only be equal.
+_SHAPES: dict[type, Callable[[Any], Any]] = {
+    AllSet: lambda one: (one.coll, one.lower, one.upper, one.backward, id(one.author)),
+    IndexSet: lambda one: (
+        one.coll, one.index, id(one.lower), id(one.upper), one.backward, id(one.author),
+    ),
+    WhereSet: lambda one: _shape_of_function(one.function),
+    MapSet: lambda _: None,
+    TakeSet: attrgetter("limit"),
+    GroupSet: lambda one: (one.backward, *[(name, kind) for name, kind, _ in one.aggregates]),
+    OrderSet: lambda one: tuple([(_shape_of_function(f), desc) for f, desc in one.orderings]),
+}  # fmt: skip
+
+
+class Groups(NamedTuple):
+    """The first elements of several sets in one `column`, and the number that each set has there.
+
+    The size of a set that has not been read is None.
+    """
+
+    column: Column
+    sizes: list[int | None]
+
+    @property
+    def counts(self) -> list[int]:
+        return [size or 0 for size in self.sizes]
+
+    def lists(self, values: list[Any] | None = None) -> list[list[Any] | None]:
+        """Return the elements of each set, or its part of other `values` for all elements."""
+        if values is None:
+            values = self.column.values() if self.column.size else []
+        parts = zip(split(values, self.counts), self.sizes, strict=True)
+        return [None if size is None else part for part, size in parts]
+
+    def callbacks(self, functions: Sequence[Any]) -> Column:
+        """Return the function of its set for each element."""
+        return shared(list(functions)).take(owners(self.counts))
+
+    def mapped(self, rt: Runtime, functions: Sequence[Any], at: int | None) -> list[Any]:
+        """Apply the function of each set to its elements."""
+        if not self.column.size:
+            return []
+        return mapped(rt, self.callbacks(functions), self.column, at, {}).values()
+
+
+def parts_of(items: list[Any]) -> list[list[Any]]:
+    """Divide the sets of a column into those that are read together."""
+    return [items[start : start + SETS_MAX] for start in range(0, len(items), SETS_MAX)]
+
+
+def _shape_of_function(function: Any) -> Any:
+    return (function.code, id(function.author)) if type(function) is Lambda else id(function)
+
+
+def are_alike(sets: Sequence[Any]) -> bool:
+    """Return whether the outermost parts of `sets` differ only in terms and captured values."""
+    kind = type(sets[0])
+    if kind not in _SHAPES or len(set(map(type, sets))) > 1:
+        return False
+    return len({id(one.at) for one in sets}) == 1 == len(set(map(_SHAPES[kind], sets)))
+
+
+def filtered(rt: Runtime, groups: Groups, filters: Sequence[Sequence[Any]], count: int) -> Groups:
+    """Apply `filters`, each of which has a `WhereSet` for each group, from the inside out.
+
+    A group had the first `count` elements of its source. If it loses one, it may need more.
+    """
+    before = groups.sizes
+    for level in filters:
+        if groups.column.size:
+            predicates = groups.callbacks(list(map(_function_of, level)))
+            results = accepted(rt, predicates, groups.column, level[0].at, {}, rows_min=1)
+            keep = list(map(bool, results))
+            sizes = [None if part is None else sum(part) for part in groups.lists(keep)]
+            groups = _selected(groups.column, keep, sizes)
+    is_short = [old == count and new != old for old, new in zip(before, groups.sizes, strict=True)]
+    pairs = zip(is_short, groups.sizes, strict=True)
+    return _truncated(groups, [None if short else size for short, size in pairs])
+
+
+def _truncated(groups: Groups, sizes: list[int | None]) -> Groups:
+    """Return only the first elements of each group. A size of None leaves its set unread."""
+    if sizes == groups.sizes:
+        return groups
+    pairs = zip(groups.counts, sizes, strict=True)
+    keep = [number < (size or 0) for count, size in pairs for number in range(count)]
+    return _selected(groups.column, keep, sizes)
+
+
+def _selected(column: Column, keep: Sequence[bool], sizes: list[int | None]) -> Groups:
+    places = places_of(keep, column.size)
+    return Groups(column.take(places) if places else Column([]), sizes)
+
+
+def read_groups(rt: Runtime, sets: Sequence[Any], count: int, demand: Demand) -> Groups | None:
+    """Return the first `count` elements of each set, or None if they cannot be read together."""
+    first = sets[0]
+    kind = type(first)
+    if kind not in (MapSet, TakeSet, GroupSet):
+        return rt.planner.groups(rt, sets, count, demand)
+    if not are_alike(sets):
+        return None
+    sources = list(map(_source_of, sets))
+    if kind is TakeSet:
+        return read_groups(rt, sources, min(count, first.limit), Demand.SOME)
+    if kind is GroupSet:
+        return _grouped(rt, sets, sources, count)
+    return _mapped(rt, sets, read_groups(rt, sources, count, demand.with_values))
+
+
+def read_pages(rt: Runtime, sets: Sequence[Any], size: int) -> Groups | None:
+    """Return the elements of each set that ends with its first page, which has `size` at most."""
+    first = sets[0]
+    kind = type(first)
+    if kind in (MapSet, TakeSet) and not are_alike(sets):
+        return None
+    if kind is MapSet:
+        return _mapped(rt, sets, read_pages(rt, list(map(_source_of, sets)), size))
+    is_limited = kind is TakeSet and first.limit <= size
+    if is_limited:
+        sets = list(map(_source_of, sets))
+        size = first.limit
+    if type(sets[0]) in (MapSet, TakeSet):
+        return None  # A page does not call the function of a `map` for the element that follows it.
+    if (groups := read_groups(rt, sets, size + 1, Demand.SOME)) is None:
+        return None
+    if is_limited:
+        return _truncated(groups, [one and min(one, size) for one in groups.sizes])
+    return _truncated(groups, [None if (one or 0) >= size else one for one in groups.sizes])
+
+
+def _mapped(rt: Runtime, sets: Sequence[MapSet], sources: Groups | None) -> Groups | None:
+    if sources is None:
+        return None
+    found = sources.mapped(rt, list(map(_function_of, sets)), sets[0].at)
+    return Groups(Column(found), sources.sizes)
+
+
+def _grouped(
+    rt: Runtime, sets: Sequence[GroupSet], sources: Sequence[SetValue], count: int
+) -> Groups | None:
+    if (groups := _read_for_report(rt, sources, Demand.WHOLE)) is None:
+        return None
+    functions = [Report(one.tag, one.key, one.aggregates).functions for one in sets]
+    columns = [
+        groups.lists(groups.mapped(rt, same, sets[0].at)) for same in zip(*functions, strict=True)
+    ]
+    results: list[Any] = []
+    sizes: list[int | None] = []
+    for one, parts in zip(sets, zip(*columns, strict=True), strict=True):
+        found = aggregate_groups(rt, one.key, one.aggregates, [parts]) if parts[0] else []
+        results += (found[::-1] if one.backward else found)[:count]
+        sizes.append(None if parts[0] is None else min(len(found), count))
+    return Groups(Column(results), sizes)
+
+
+def _read_for_report(rt: Runtime, sets: Sequence[Any], demand: Demand) -> Groups | None:
+    """Read whole sets, unless the totals of an index may answer a report on them."""
+    base = sets[0]
+    while type(base) in (WhereSet, MapSet):
+        rt.charge(1)
+        base = base.source
+    coll = rt.schema.collections.get(getattr(base, "coll", 0))
+    return None if coll and coll.aggregates else read_groups(rt, sets, ALL, demand)
+
+
+# ---------------------------------------------------------------- methods
+
+_UNREAD = object()  # The result for a set that must be read by itself.
+
+
+def _each_group(groups: Groups | None, result: Callable[[list[Any]], Any]) -> list[Any] | None:
+    return groups and [_UNREAD if items is None else result(items) for items in groups.lists()]
+
+
+def _each_size(groups: Groups | None, result: Callable[[int], Any]) -> list[Any] | None:
+    return groups and [_UNREAD if size is None else result(size) for size in groups.sizes]
+
+
+def _aggregate(
+    rt: Runtime, kind: str, sets: Sequence[Any], selectors: Sequence[Any] | None = None
+) -> list[Any] | None:
+    if selectors and not all(type(one) is Lambda for one in selectors):
+        return None
+    if (groups := _read_for_report(rt, sets, Demand.WHOLE)) is None:
+        return None
+    if selectors:
+        groups = Groups(Column(groups.mapped(rt, selectors, rt.explicit_at)), groups.sizes)
+    return _each_group(groups, lambda values: aggregate_all(rt, kind, None, [values]))
+
+
+def _results(rt: Runtime, name: str, sets: Sequence[Any], *args: Sequence[Any]) -> list[Any] | None:
+    """Return the result of the method `name` for each set, or None if none has been read."""
+    match name, len(args):
+        case "toArray", 0:
+            return _each_group(read_groups(rt, sets, ALL, Demand.WHOLE), list)
+        case "first", 0:
+            groups = read_groups(rt, sets, 1, Demand.SOME)
+            return _each_group(groups, lambda items: items[0] if items else None)
+        case "nonEmpty" | "isEmpty", 0:
+            groups = read_groups(rt, sets, 1, Demand.COUNT)
+            return _each_size(groups, lambda size: bool(size) == (name == "nonEmpty"))
+        case "count", 0:
+            return _each_size(_read_for_report(rt, sets, Demand.COUNT), int)
+        case "sum" | "average", 0 | 1:
+            return _aggregate(rt, name, sets, *args)
+    return None
+
+
+def call_method(
+    rt: Runtime, method: Any, this: Column, arguments: Sequence[Column]
+) -> Column | None:
+    """Return the results of a built-in that reads a set, or None for any other built-in."""
+    if type(method) is not Method or method.effect != READ or rt.effect_limit < READ:
+        return None
+    if method.name == "firstWhere" and len(arguments) == 1:
+        where = METHODS[next(iter(this.kinds()))].get("where")
+        if where is None or not this.kinds() <= {Collection, *_SHAPES}:
+            return None
+        sets = [where(rt, row[0], row[1:]) for row in rows_of([this, *arguments], this.size)]
+        return call_method(rt, METHODS[WhereSet]["first"], Column(sets), ())
+    if not this.kinds() <= _SHAPES.keys() or type(this) is Repeated:
+        return None
+    sets = this.values()
+    columns = [column.values() for column in arguments]
+    results: list[Any] = []
+    for part, *args in zip(*map(parts_of, [sets, *columns]), strict=True):
+        is_long = len(part) >= control.BATCH_ROWS_MIN
+        results += (is_long and _results(rt, method.name, part, *args)) or [_UNREAD] * len(part)
+    unread = [place for place, result in enumerate(results) if result is _UNREAD]
+    if len(unread) >= control.BATCH_ROWS_MIN:
+        rt.report_rows(f"`{method.name}` reads the set of each row by itself")
+    for place in unread:
+        results[place] = method(rt, sets[place], [column[place] for column in columns])
+    return Column(results)

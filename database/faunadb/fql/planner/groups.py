@@ -1,0 +1,317 @@
+"""The lookups of a subquery for all rows of a batch, which are planned and read together.
+
+The sets of a subquery differ only in their terms and in the values that their filters capture. If
+equalities of the filters and of the reader's role give all terms of an index, each set is one
+lookup in it. A set that needs anything else, or has many entries, is left to be read by itself.
+
+Invariants: only lookups whose documents are all readable are made here.
+"""
+
+from collections.abc import Callable, Sequence
+from itertools import accumulate, chain, product
+from math import prod
+from operator import attrgetter, length_hint
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from faunadb.fql.executor.batches.columns import owners, selected
+from faunadb.fql.executor.batches.documents import Scanned
+from faunadb.fql.executor.batches.operators import ALL, Demand, Unusual
+from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, INDEX_ROW_STEPS, IndexScan
+from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet, OrderSet, WhereSet
+from faunadb.fql.executor.subqueries import Groups, are_alike, filtered
+from faunadb.fql.planner.choice import Ordering, direction, usable_indexes
+from faunadb.fql.planner.constraints import Between, Formula, OneOf, intersected, member_key
+from faunadb.fql.planner.fields import Fields, is_derived, sees_index
+from faunadb.fql.planner.merging import SortKeys, order_of
+from faunadb.fql.planner.prepared.binding import FILTERS_MAX, Binding, Statements
+from faunadb.fql.planner.prepared.shapes import EQUALITIES
+from faunadb.fql.planner.stages import sorted_ties
+from faunadb.fql.runtime.budget import STEP_BYTES
+from faunadb.fql.runtime.state import Runtime, SetValue
+from faunadb.fql.runtime.view import EntryBlock
+from faunadb.model.schema import Bound, IndexDefinition, LookupRange
+from faunadb.model.values import Date, Ref, Time
+
+ENTRIES_MAX = 64  # A set with more entries is read by itself, in blocks.
+LOOKUPS_PER_SET_MAX = 4
+_TERM_TYPES = frozenset({str, int, float, bool, Time, Date, Ref})
+_source_of = attrgetter("source")
+
+
+class _Plan(msgspec.Struct, frozen=True):
+    """The `lookups` in `index` of each set, or None for a set that must be read by itself.
+
+    `is_exact` means that the filters accept every document that they find.
+    """
+
+    index: IndexDefinition
+    lookups: list[list[LookupRange] | None]
+    is_exact: bool
+
+
+def read_groups(
+    rt: Runtime,
+    sets: Sequence[SetValue],
+    count: int,
+    demand: Demand,
+    statements: Statements,
+    role_of: Callable[[Runtime, Fields], Formula],
+) -> Groups | None:
+    """Return the result of `Planner.groups`. `role_of` returns the formula of a reader's roles."""
+    ordered = sets[0] if type(sets[0]) is OrderSet else None
+    order = [] if ordered is None else order_of(ordered)
+    if ordered is not None and (not order or not are_alike(sets)):
+        return None
+    selections = sets if ordered is None else list(map(_source_of, sets))
+    levels: list[Sequence[Any]] = [selections]
+    while type(levels[-1][0]) is WhereSet and len(levels) <= FILTERS_MAX and are_alike(levels[-1]):
+        levels.append(list(map(_source_of, levels[-1])))
+    bases = levels.pop()
+    base = bases[0]
+    if type(base) not in (AllSet, IndexSet) or not are_alike(bases) or base.backward:
+        return None
+    if base.lower is not None or base.upper is not None:
+        return None
+    if (bound := statements.bind_each(rt, selections)) is None:
+        return None
+    binding, arguments = bound
+    fields = Fields(rt, rt.schema.collections[base.coll], binding.reader, binding.at)
+    if fields.is_written or not _is_indexable(rt, base, ordered, order, fields):
+        return None
+    if type(base) is IndexSet:
+        plan = _plan_of_calls(rt, bases, binding, arguments)
+    else:
+        plan = _plan_of_filters(rt, binding, arguments, role_of(rt, fields), order)
+    if plan is None or (order and direction(plan.index.values, order) is None):
+        return None
+    filters = [] if plan.is_exact else levels[::-1]
+    is_sorted_by_id = type(base) is AllSet and not order and bool(plan.index.values)
+    if demand is Demand.COUNT and (count == ALL or not filters):
+        is_sorted_by_id = False  # The order decides only which documents a filter can fail on.
+    reader = _Reader(rt, binding, _granted(rt, plan, base, fields), order, demand)
+    groups = reader.read(count, is_sorted_by_id=is_sorted_by_id, has_filters=bool(filters))
+    if groups is not None and rt.hints is not None:
+        _advise(rt, sets[0], bases, groups)
+    return groups and filtered(rt, groups, filters, count)
+
+
+def _is_indexable(
+    rt: Runtime, base: Any, ordered: OrderSet | None, order: Sequence[Ordering], fields: Fields
+) -> bool:
+    """Return whether an index can have the order of a sort."""
+    if ordered is None:
+        return True
+    if type(base) is IndexSet or any(one.is_collated for one in order):
+        return False
+    if any(one.path.can_be_irregular or is_derived(fields.coll, one.path) for one in order):
+        return False
+    return all(sees_index(rt, base, function, ordered.at) for function, _ in ordered.orderings)
+
+
+def _plan_of_calls(
+    rt: Runtime, calls: Sequence[IndexSet], binding: Binding, arguments: Sequence[Any]
+) -> _Plan | None:
+    if (index := calls[0].definition(rt)) is None:
+        return None
+    lookups = [
+        None if values is None else [(call.terms, *_bounds(index, values))]
+        for call, values in zip(calls, arguments, strict=True)
+    ]
+    return _Plan(index, lookups, not binding.filters)
+
+
+def _plan_of_filters(
+    rt: Runtime,
+    binding: Binding,
+    arguments: Sequence[Any],
+    role: Formula,
+    order: Sequence[Ordering],
+) -> _Plan | None:
+    """Choose the index that has the most terms, all of which the filters or the role fix."""
+    parameters = binding.plan.parameters
+    numbers = {one.path: n for n, one in enumerate(parameters) if one.relation in EQUALITIES}
+    ranges = {one.path for one in parameters} - numbers.keys()
+    given = {
+        one.path: tuple(one.members.values())
+        for one in role.constraints
+        if type(one) is OneOf and not one.patterns and len(one.members) == 1
+    }
+    coll = rt.schema.collections[binding.base.coll]
+    rt.charge(len(coll.indexes))
+    suitable = [
+        index
+        for index in usable_indexes(coll, rt.view.snapshot_ts if binding.at is None else binding.at)
+        if numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys()
+        and ranges <= {value.path for value in index.values[:1]}
+        and not any(path.can_be_irregular for path in index.paths)
+        and (not order or direction(index.values, order) is not None)
+    ]
+    if not numbers or not suitable:
+        return None
+    index = max(suitable, key=lambda one: (len(one.terms), -len(one.values)))
+
+    def lookups_of(values: Sequence[Any]) -> list[LookupRange] | None:
+        terms = [values[numbers[path]] if path in numbers else given[path] for path in index.terms]
+        if prod(map(len, terms)) > LOOKUPS_PER_SET_MAX:
+            return None
+        bounds = _bounds(index, values) if ranges else (None, None)
+        return [(one, *bounds) for one in product(*terms)]
+
+    return _Plan(index, [one and lookups_of(one) for one in arguments], binding.plan.is_exact)
+
+
+def _bounds(index: IndexDefinition, arguments: Sequence[Any]) -> tuple[Bound | None, Bound | None]:
+    """Return the bounds that the ranges among `arguments` put on the first value of `index`."""
+    first = index.values[0] if index.values else None
+    ranges = [one for one in arguments if type(one) is Between and first and one.path == first.path]
+    common = next(iter(intersected(ranges) or ()), None)
+    if first is None or type(common) is not Between:
+        return None, None
+    low = Bound((common.low,))
+    high = Bound((common.high,))
+    return (high, low) if first.descending else (low, high)
+
+
+def _granted(rt: Runtime, plan: _Plan, base: Any, fields: Fields) -> _Plan:
+    """Return `plan` with only the sets whose terms are plain and prove a read predicate."""
+    known: dict[Any, bool] = {}
+    used: list[int] = []  # The terms on which the proofs depend.
+
+    def is_granted(lookup: LookupRange) -> bool:
+        terms = lookup[0]
+        if not _TERM_TYPES.issuperset(map(type, terms)):
+            return False
+        if fields.is_free:
+            return True
+        key = tuple([member_key(terms[number]) for number in used])
+        if (found := known.get(key)) is None:
+            assert rt.predicates is not None
+            count = len(used)
+            found = rt.predicates.proves(rt, base, plan.index, terms, used)
+            if len(used) == count:
+                known[key] = found
+            else:
+                known.clear()
+        return found
+
+    if not fields.is_free and rt.predicates is None:
+        return replace(plan, lookups=[None] * len(plan.lookups))
+    lookups = [one if one and all(map(is_granted, one)) else None for one in plan.lookups]
+    return replace(plan, lookups=lookups)
+
+
+class _Reader:
+    """The read of the lookups of `plan`, in the `order` of a sort if there is one."""
+
+    def __init__(
+        self, rt: Runtime, binding: Binding, plan: _Plan, order: Sequence[Ordering], demand: Demand
+    ) -> None:
+        self._rt = rt
+        self._binding = binding
+        self._plan = plan
+        self._order = order
+        self._demand = demand
+        self._is_backward = bool(order) and direction(plan.index.values, order) is True
+        self._has_ties = bool(order) and (self._is_backward or len(order) < len(plan.index.values))
+
+    def read(self, count: int, *, is_sorted_by_id: bool, has_filters: bool) -> Groups | None:
+        """Return the first `count` documents of each set, before its filters."""
+        rt = self._rt
+        binding = self._binding
+        plan = self._plan
+        lookups = list(chain.from_iterable(filter(None, plan.lookups)))
+        is_whole = is_sorted_by_id or count > ENTRIES_MAX
+        limit = ENTRIES_MAX + 1 if is_whole else count + self._has_ties
+        if not lookups:
+            return None
+        terms = [one[0] for one in lookups]
+        length = sum(map(length_hint, chain.from_iterable(terms)))
+        rt.charge(LOOKUP_STEPS * len(lookups) + length // STEP_BYTES)
+        found = rt.view.lookups(
+            plan.index, binding.base.coll, lookups, limit,
+            reverse=self._is_backward, at=binding.at, is_whole=is_whole,
+        )  # fmt: skip
+        if found is None:
+            return None
+        block, sizes = found
+        block.read(len(block))
+        rt.charge_bytes_read()
+        ranges = self._ranges(sizes, limit if is_whole else None)
+        try:
+            groups = self._arranged(block, ranges, count, is_sorted_by_id=is_sorted_by_id)
+        except Unusual:
+            return None
+        places = list(chain.from_iterable(filter(None, groups)))
+        is_counted = self._demand is Demand.COUNT and not has_filters
+        for size in sizes:  # One charge for all could exceed the overdraft of the event loop.
+            rt.charge(size * (COUNTED_ENTRY_STEPS if is_counted else INDEX_ROW_STEPS))
+        scan = IndexScan(rt, binding.reader, binding.base.coll, binding.at, plan.index, terms[0])
+        scan.restrict_terms(terms)
+        rt.reads += len(places)
+        rt.own_reads += len(places) * scan.is_counted
+        column = Scanned(
+            scan, block, places, binding.base.at, binding.reader, selected(terms, owners(sizes))
+        )
+        self._report(groups)
+        return Groups(column, [None if one is None else len(one) for one in groups])
+
+    def _ranges(self, sizes: list[int], overflow: int | None) -> list[range | None]:
+        """Return the entries of each set, or None if several lookups or too many entries exist."""
+        ends = [0, *accumulate(sizes)]
+        found: list[range | None] = []
+        last = 0
+        for lookups in self._plan.lookups:
+            first = last
+            last += len(lookups or ())
+            own = sizes[first:last]
+            is_read = lookups and last <= len(sizes) and overflow not in own
+            is_single = is_read and max(own) == sum(own)
+            found.append(range(ends[first], ends[last]) if is_single else None)
+        return found
+
+    def _arranged(
+        self, block: EntryBlock, ranges: list[range | None], count: int, *, is_sorted_by_id: bool
+    ) -> list[Sequence[int] | None]:
+        """Return the places of the first `count` elements of each set. Raises `Unusual`."""
+        if not len(block) or not (self._order or is_sorted_by_id):
+            return [one and one[:count] for one in ranges]
+        ids = block.ids(range(len(block)))
+        if is_sorted_by_id:
+            return [one and sorted(one, key=ids.__getitem__)[:count] for one in ranges]
+        sort_keys = SortKeys(self._rt, self._order, is_written=False)
+        keys = sort_keys.tie_keys(block.values(range(len(block))), 0, by_code_unit=False)
+        found: list[Sequence[int] | None] = []
+        for one in ranges:
+            if not one or not self._has_ties:
+                found.append(one and one[:count])
+            elif len(one) > count and keys[one[-1]] == keys[one[count - 1]]:
+                found.append(None)  # Entries that have not been read may be tied with the last one.
+            else:
+                part = slice(one.start, one.stop)
+                places = sorted_ties(keys[part], ids[part], is_backward=False)
+                found.append(selected(one, places[:count]))
+        return found
+
+    def _report(self, groups: Sequence[Sequence[int] | None]) -> None:
+        rt = self._rt
+        report = "index", self._binding.base, self._plan.index
+        if rt.hints is None:
+            rt.report(*report)
+            return
+        for lookups, places in zip(self._plan.lookups, groups, strict=True):
+            for number in range(0 if places is None else len(lookups or ())):
+                list(rt.report(*report, iter(() if number else places or ())))
+
+
+def _advise(rt: Runtime, first: SetValue, bases: Sequence[Any], groups: Groups) -> None:
+    """Add the hints of a subquery, which are those of planning one of its sets."""
+    if type(first) is OrderSet:
+        rt.planner.sorted(rt, first, None)
+    else:
+        rt.planner.filtered(rt, first)
+    for base, docs in zip(bases, groups.lists(), strict=True):
+        if type(base) is IndexSet and docs:
+            base.on_results(rt, docs)

@@ -1,0 +1,362 @@
+"""The operators that read the documents of a plan in batches. `reading.py` reads them by row.
+
+The lookups of a single plan are read in blocks. The plans of a race take turns by row, and only
+their documents are then read and authorized together.
+
+Invariants: a reader that may not read every document gets the same documents as from a `Reading`,
+and no condition of its query is tested on a document outside its confinement.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import compress, count, islice, repeat
+from operator import not_
+from typing import Any
+
+from faunadb.fql.executor.batches.filters import Authorize, Regrouped
+from faunadb.fql.executor.batches.operators import (
+    ALL,
+    BlockScan,
+    Chain,
+    Demand,
+    Fallback,
+    Numbered,
+    Operator,
+    Rows,
+    Unusual,
+    open_set,
+    reported,
+)
+from faunadb.fql.executor.scans import CollectionScan, IndexScan, uncovered_scan
+from faunadb.fql.executor.sets import AllSet, Elements, IndexSet
+from faunadb.fql.planner import reading as by_row
+from faunadb.fql.planner.choice import BY_ID, Lookup, Plan, Race, is_in_id_order
+from faunadb.fql.planner.constraints import Formula
+from faunadb.fql.planner.reading import ENTRY_STEPS, ById, ByIndex, BySortKey, Reading
+from faunadb.fql.planner.stages import FIRST_TURN_ROWS, Admit, Found, InOrder, Paced
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.view import IndexRows, RowBlock
+
+PROVEN_LOOKUPS_MAX = 16  # For more, proving each could cost more than testing their documents.
+
+
+def is_plain(plan: Plan) -> bool:
+    """Return whether each lookup of `plan` is one range of an index."""
+    return plan.index is not BY_ID and plan.is_mergeable and not plan.has_patterns
+
+
+class PlanOperators:
+    """The operators for one read of `choice`. `start(after)` returns the same read by row."""
+
+    def __init__(
+        self, rt: Runtime, start: Callable[[Any], Reading], after: Any, choice: Race, demand: Demand
+    ) -> None:
+        self._rt = rt
+        self._start = start
+        self._after = after
+        self._reading = start(after)
+        self._choice = choice
+        self._demand = demand
+        self._source = self._reading.source
+        self._fields = self._source.fields
+        plan = choice.only_plan
+        self._plan = plan if plan is not None and is_plain(plan) else None
+        self._lookups = list(self._plan.lookups()) if self._plan else []
+        self._is_readable = self._fields.is_free or self._is_granted()
+
+    @property
+    def _is_watched(self) -> bool:
+        """Whether the plans would show a `Fallback` that hidden entries have caused."""
+        return self._rt.explained is not None and self._reading.is_hidden and not self._is_readable
+
+    def _is_granted(self) -> bool:
+        """Return whether the terms of each lookup prove a read predicate."""
+        rt = self._rt
+        if self._plan is None or len(self._lookups) > PROVEN_LOOKUPS_MAX or rt.predicates is None:
+            return False
+        proves = partial(rt.predicates.proves, rt, self._source.base, self._plan.index)
+        return all(proves(lookup.terms) for lookup in self._lookups)
+
+    # ------------------------------------------------------------ orders
+
+    def by_id(self, *, with_scan: bool, is_unordered: bool) -> Operator:
+        """Return the documents in the order of the scan, or in any order if `is_unordered`."""
+        reading = self._reading
+        base = self._source.base
+        plan = self._plan
+        assert isinstance(reading, ById)
+        assert isinstance(base, AllSet)
+        plans = [one for one in self._choice.options if isinstance(one, Plan)]
+        if base.lower is not None or base.upper is not None or self._is_watched:
+            return self._race(with_base=with_scan)
+        if plan is not None and is_unordered and not any(one.path.mva for one in plan.index.values):
+            self._demand = self._demand if self._fields.is_free else self._demand.with_values
+            return self._regrouped(self._accepted(Chain(map(self._entries, self._lookups))))
+        if plan is not None and is_in_id_order(plan) and len(lookups := self._occupied()) == 1:
+            lower, upper = reading.bounds(lookups[0].prefix)
+            lookup = lookups[0]._replace(lower=lower, upper=upper)
+            found = self._entries(lookup, is_backward=base.backward)
+            return self._regrouped(self._accepted(Numbered(found, lambda _, position: position[1])))
+        has_stream = any(map(is_in_id_order, plans))  # It would outrun the scan.
+        can_end_early = has_stream and self._demand is Demand.SOME
+        is_union = len(plans) < len(self._choice.options)
+        if base.backward or can_end_early or is_union or any(one.index is BY_ID for one in plans):
+            return self._race(with_base=with_scan)
+        found = self._sorted_by_id(reading, plans, with_scan=with_scan and not has_stream)
+        return self._resumed_by_row(found, with_base=with_scan)
+
+    def in_its_order(self, *, with_base: bool) -> Operator:
+        """Return the documents in the order of a sort, of a call or of a search."""
+        reading = self._reading
+        if isinstance(reading, ByIndex):
+            return self._call(reading)
+        if not isinstance(reading, BySortKey):
+            return Rows(reading.elements(self._choice, with_base=with_base))
+        plan = self._plan
+        if plan is None or reading.floor or reading.is_collated or self._fields.is_written:
+            return self._race(with_base=False)
+        if self._is_watched or len(lookups := self._occupied()) != 1:
+            return self._race(with_base=False)
+        traversal = reading.traversal(plan)
+        base = self._source.base
+        assert isinstance(base, AllSet)
+        entries = self._entries(
+            lookups[0], is_backward=traversal.is_backward, by_code_unit=traversal.by_code_unit
+        )
+        found = InOrder(entries, reading.keys, traversal, is_backward=base.backward)
+        return self._repeated_by_row(self._accepted(found))
+
+    def _call(self, reading: ByIndex) -> Operator:
+        """Read the called index in batches, until another plan of the race proves to be better.
+
+        A reader of all documents races in blocks. Any other reads the call alone for as long as it
+        gets every document, so the work does not depend on how many hidden entries there are.
+        """
+        rt = self._rt
+        call = self._source.base
+        assert isinstance(call, IndexSet)
+        choice = self._choice
+        called, *rivals = choice.options
+        plans = [one for one in rivals if isinstance(one, Plan) and one.index is not BY_ID]
+        if not (rivals and isinstance(called, Plan) and called.index is call.definition(rt)):
+            found = None
+        elif self._fields.is_free:
+            is_long = self._demand is not Demand.SOME and plans == rivals
+            reads = [_id_blocks(rt, reading, plan) for plan in plans]
+            entries = open_set(rt, call, self._after, self._demand) if is_long else None
+            found = entries and Paced(entries, reads)
+        elif call.lower or call.upper or rt.hints is not None:
+            found = None
+        else:
+            self._plan = called
+            self._lookups = [Lookup(call.terms, (), *call.bounds_after(self._after))]
+            self._is_readable = self._is_granted()
+            entries = self._entries(self._lookups[0], is_backward=call.backward)
+            found = self._accepted(Paced(entries, ()), _give_way)
+        if found is None:
+            return Rows(reading.elements(choice, with_base=False))
+        return self._resumed_by_row(found, with_base=False)
+
+    def _race(self, *, with_base: bool) -> Operator:
+        """Return the documents that the lookups find by row."""
+        rt = self._rt
+        reading = self._reading
+        fields = self._fields
+        if fields.is_free or any(plan.index is BY_ID for plan in self._choice.plans()):
+            return Rows(reading.elements(self._choice, with_base=with_base))
+        if with_base:
+            self._plan = None
+            self._is_readable = False
+        entries = reading.entries(self._choice, with_base=with_base)
+        rows = Rows((doc, position) for _, doc, position in entries)
+        scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
+        return self._regrouped(self._accepted(Found(rows, scan, is_readable=self._is_readable)))
+
+    def _sorted_by_id(self, reading: ById, plans: Sequence[Plan], *, with_scan: bool) -> Operator:
+        rt = self._rt
+        fields = self._fields
+        coll = fields.coll.id
+        scan = CollectionScan(rt, fields.reader, coll, fields.at, rt.view.rows(coll))
+        blocks = partial(_blocks_in_id_order, rt, reading, plans, self._after, with_scan=with_scan)
+        if with_scan:
+            self._plan = None
+            self._is_readable = fields.is_free
+        base = self._source.base
+        return self._accepted(
+            BlockScan(rt, scan, blocks, base.at, Demand.WHOLE, is_readable=self._is_readable)
+        )
+
+    # ------------------------------------------------------------ parts
+
+    def _occupied(self) -> list[Lookup]:
+        """Return the lookups, without an empty one of the two that a number has."""
+        assert self._plan is not None
+        if len(self._lookups) != 2:
+            return self._lookups
+        index = self._plan.index
+        by_code_unit = self._plan.has_string_range
+        rows = partial(_rows_of, self._reading, self._plan, by_code_unit=by_code_unit)
+        found = [one for one in self._lookups if rows(one).first_entry() is not None]
+        if len(found) == 1:
+            self._rt.report(*self._reading.operation(index), is_hidden=self._reading.is_hidden)
+        return found
+
+    def _entries(
+        self, lookup: Lookup, *, is_backward: bool = False, by_code_unit: bool = False
+    ) -> Operator:
+        """Return the entries of one lookup of the only plan. They are not authorized."""
+        rt = self._rt
+        fields = self._fields
+        plan = self._plan
+        assert plan is not None
+        by_code_unit |= plan.has_string_range
+        rows = _rows_of(
+            self._reading, plan, lookup, is_backward=is_backward, by_code_unit=by_code_unit
+        )
+        terms = lookup.terms
+        scan = IndexScan(rt, fields.reader, fields.coll.id, fields.at, plan.index, terms)
+        at = self._source.base.at
+        found = BlockScan(rt, scan, rows.blocks, at, self._demand, is_readable=self._is_readable)
+        if self._reading.is_hidden:
+            rt.report(*self._reading.operation(plan.index), is_hidden=True)
+            return found
+        return reported(rt, found, *self._reading.operation(plan.index))
+
+    def _accepted(
+        self, found: Operator, on_hidden: Callable[[int], None] | None = None
+    ) -> Operator:
+        """Return the documents of `found` that `Reading._accepts` would."""
+        rt = self._rt
+        fields = self._fields
+        if fields.is_free:
+            return found
+        confinement = None if self._is_readable else self._source.confinement
+        for formula in (confinement, self._source.formula):
+            if formula is not None and not (rest := self._beyond_plan(formula)).is_open:
+                found = Admit(found, rest, on_hidden, is_counted=self._is_readable)
+        if not self._is_readable:
+            scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
+            found = Authorize(found, scan, on_hidden)
+        preferred = self._choice.plans(only_preferred=True) if self._reading.is_hidden else ()
+        for index in dict.fromkeys(plan.index for plan in preferred):
+            found = reported(rt, found, *self._reading.operation(index))
+        return found
+
+    def _regrouped(self, found: Operator) -> Operator:
+        """Return the last operator of a read, whose batches reveal no hidden document."""
+        return Regrouped(found) if self._reading.is_hidden and not self._is_readable else found
+
+    def _beyond_plan(self, formula: Formula) -> Formula:
+        """Return `formula` without the constraints that the lookups of the only plan ensure."""
+        plan = self._plan
+        if plan is None or len(self._choice.options) > 1:
+            return formula
+        pairs = zip(plan.terms, plan.index.terms, strict=True)
+        ensured = [plan.range, *(one for one, path in pairs if one.path == path)]
+        rest = [one for one in formula.constraints if one not in ensured]
+        return Formula(tuple(rest), formula.choices)
+
+    def _resumed_by_row(self, found: Operator, *, with_base: bool) -> Operator:
+        """Return `found`. If it gives up, the race continues after its last position."""
+        start = self._start
+        choice = self._choice
+        after = self._after
+
+        def rest(_: int, last: Any) -> Elements:
+            return start(after if last is None else last).elements(choice, with_base=with_base)
+
+        return self._regrouped(Fallback(found, rest))
+
+    def _repeated_by_row(self, found: Operator) -> Operator:
+        """Return `found`, the only lookup of a sort. If it gives up, that is read again by row."""
+        rt = self._rt
+        start = self._start
+        choice = self._choice
+
+        def rest(done: int, _: Any) -> Elements:
+            elements = start(None).elements(choice, with_base=False)
+            counted = rt.own_reads
+            deque(islice(elements, done), maxlen=0)
+            rt.own_reads = counted  # Hidden entries can be the cause of this second read.
+            return elements
+
+        return self._regrouped(Fallback(found, rest))
+
+
+def _rows_of(
+    reading: Reading, plan: Plan, lookup: Lookup, *, is_backward: bool = False, by_code_unit: bool
+) -> IndexRows:
+    probe = reading.probe(plan.index, (*lookup.terms, *lookup.prefix))
+    return probe.rows(
+        lookup.terms, lookup.lower, lookup.upper, reverse=is_backward, by_code_unit=by_code_unit
+    )
+
+
+def _blocks_in_id_order(
+    rt: Runtime,
+    reading: ById,
+    plans: Sequence[Plan],
+    after: int | None,
+    wanted: Callable[[], int],
+    *,
+    with_scan: bool,
+) -> Iterator[RowBlock]:
+    """Yield the documents of the plan that has the fewest entries, once its IDs are sorted.
+
+    The plans take turns, as in `ById`, and the scan yields its documents meanwhile.
+    """
+    fields = reading.source.fields
+    reads = [(_id_blocks(rt, reading, plan), list[int]()) for plan in plans]
+    scanned = _scanned_blocks(rt, reading, wanted)
+    quota = by_row.FIRST_ENTRIES if with_scan else ALL
+    last = -1 if after is None else after
+    while True:
+        blocks, found = min(reads, key=lambda read: len(read[1]))
+        if (ids := next(blocks, None)) is None:
+            break
+        found += ids
+        if len(found) > by_row.SORTED_IDS_MAX:
+            raise Unusual  # `ById` sorts them in several passes.
+        while sum([len(known) for _, known in reads]) >= quota:
+            if (documents := next(scanned, None)) is None:
+                return
+            yield documents
+            quota += len(documents) * by_row.ENTRIES_PER_TURN
+            (last,) = documents.ids([len(documents) - 1])
+    rest = sorted(set(filter(last.__lt__, found)))
+    yield from rt.view.documents(fields.coll.id, at=fields.at).blocks(rest, wanted)
+
+
+def _id_blocks(rt: Runtime, reading: Reading, plan: Plan) -> Iterator[list[int]]:
+    """Yield the document IDs of the entries of `plan`, a few at first."""
+    if not is_plain(plan):
+        ids = reading.ids(plan, plan.lookups)
+        while some := list(islice(ids, FIRST_TURN_ROWS)):
+            yield [one for one in some if one is not None] or [-1]  # An empty lookup takes a turn.
+        return
+    for lookup in plan.lookups():
+        counter = rt.report(*reading.operation(plan.index), repeat(0), is_hidden=reading.is_hidden)
+        rows = _rows_of(reading, plan, lookup, by_code_unit=plan.has_string_range)
+        for block in rows.blocks(lambda: FIRST_TURN_ROWS):
+            block.read(len(block))
+            rt.charge(len(block) * ENTRY_STEPS)
+            rt.charge_bytes_read()
+            yield list(compress(block.ids(range(len(block))), map(not_, counter)))
+        yield [-1]
+
+
+def _scanned_blocks(rt: Runtime, reading: ById, wanted: Callable[[], int]) -> Iterator[RowBlock]:
+    fields = reading.source.fields
+    counter = rt.report(*reading.operation(None), repeat(0), is_hidden=reading.is_hidden)
+    rows = rt.view.rows(fields.coll.id, lower=reading.bounds(())[0], at=fields.at)
+    sizes = (FIRST_TURN_ROWS << min(number, 6) for number in count())
+    for block in rows.blocks(lambda: min(wanted(), next(sizes))):
+        for _ in range(len(block) if rt.hints is not None else 0):
+            next(counter)
+        yield block
+
+
+def _give_way(rejected: int) -> None:
+    if rejected:
+        raise Unusual

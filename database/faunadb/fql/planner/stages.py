@@ -1,0 +1,187 @@
+"""The operators that only a planned read needs. `PlanOperators` combines them."""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import accumulate, chain
+from operator import and_, ne
+from typing import Any
+
+from faunadb.fql.executor.batches.columns import Column, selected
+from faunadb.fql.executor.batches.documents import Documents, Scanned, id_of
+from faunadb.fql.executor.batches.filters import Filter
+from faunadb.fql.executor.batches.operators import Batch, Operator, Rows, Unusual
+from faunadb.fql.executor.scans import Scan
+from faunadb.fql.planner.constraints import Formula, OneOf, member_key
+from faunadb.fql.planner.fields import is_derived
+from faunadb.fql.planner.merging import SortKeys
+from faunadb.fql.planner.reading import ENTRY_STEPS, Traversal
+from faunadb.fql.runtime.state import READ, Doc, NeedsRows, Runtime
+
+FIRST_TURN_ROWS = 8  # The entries that a plan reads in its first turn of a race.
+TIES_MAX = 64  # A longer run of entries that sort alike is sorted by row.
+
+
+class Found(Operator):
+    """The documents that `source` has found by row, as those of `scan`."""
+
+    def __init__(self, source: Operator, scan: Scan, *, is_readable: bool) -> None:
+        self._source = source
+        self._scan = scan
+        self._is_counted = is_readable and scan.is_counted
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if (batch := self._source.next(rt, wanted)) is None:
+            return None
+        scan = self._scan
+        docs: list[Doc] = batch.column.values()
+        for doc in docs:
+            rt.reads += doc.version is None
+            doc.scan = scan
+            doc.counted = scan.is_counted
+        rt.own_reads += len(docs) * self._is_counted
+        rt.charge(len(docs) * ENTRY_STEPS)
+        return Batch(Documents(docs, {scan}), batch.position)
+
+
+class Paced(Operator):
+    """The entries of a call, in batches that double in size. Its `rivals` read as many IDs.
+
+    It raises `Unusual` when one of them ends, because the rest of that plan is short.
+    """
+
+    def __init__(self, source: Operator, rivals: Sequence[Iterator[list[int]]]) -> None:
+        self._source = source
+        self._rivals = chain.from_iterable(zip(*rivals, strict=False)) if rivals else None
+        self._count = 0
+        self._rival_count = 0
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        size = FIRST_TURN_ROWS + self._count
+        while self._rivals is not None and self._rival_count < size:
+            if (ids := next(self._rivals, None)) is None:
+                raise Unusual
+            self._rival_count += len(ids)
+        if (batch := self._source.next(rt, min(wanted, size))) is not None:
+            self._count += batch.column.size
+        return batch
+
+
+class Admit(Filter):
+    """The documents that a formula admits. If `is_counted`, the others count as reads so far."""
+
+    def __init__(
+        self,
+        source: Operator,
+        formula: Formula,
+        on_rejected: Callable[[int], None] | None,
+        *,
+        is_counted: bool,
+    ) -> None:
+        super().__init__(source)
+        self._formula = formula
+        self._on_rejected = on_rejected
+        self._is_counted = is_counted
+
+    def test(self, rt: Runtime, column: Column) -> list[Any]:
+        assert isinstance(column, Documents)
+        formula = self._formula
+        rt.charge(column.size)
+        self._is_counted &= next(iter(column.scans)).is_counted
+        if not formula.choices and (found := self._by_column(rt, column)) is not None:
+            return found
+        if rt.effect_limit < READ:
+            raise NeedsRows
+        return list(map(formula.admits, column.versions(rt)))
+
+    def _by_column(self, rt: Runtime, documents: Documents) -> list[bool] | None:
+        """Return the results if each constraint is on a stored field of the top level."""
+        coll = rt.schema.collections[documents.coll]
+        found = [True] * documents.size
+        for one in self._formula.constraints:
+            (name, *deeper), is_array = one.path.parts, one.path.mva
+            if deeper or is_array or name == "ts" or is_derived(coll, one.path):
+                return None
+            if not str(name).isidentifier() or (type(one) is OneOf and one.patterns):
+                return None
+            if (values := documents.stored(rt, str(name))) is None:
+                return None
+            if type(one) is OneOf and {list, dict}.isdisjoint(map(type, values)):
+                results = map(one.members.__contains__, map(member_key, values))
+            else:
+                results = map(one.admits, values)
+            found = list(map(and_, found, results))
+        return found
+
+    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
+        rt.own_reads -= rejected * self._is_counted
+        if self._on_rejected is not None:
+            self._on_rejected(rejected)
+
+
+class InOrder(Operator):
+    """The entries of one lookup in the order of a sort, with the positions of `BySortKey`."""
+
+    def __init__(
+        self, source: Operator, keys: SortKeys, how: Traversal, *, is_backward: bool
+    ) -> None:
+        self._source = source
+        self._keys = keys
+        self._how = how
+        self._is_backward = is_backward
+        self._ready: list[Doc] = []  # Documents that have been read and sorted.
+        self._run: list[Doc] = []  # The last ones, with which later entries may be tied.
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if not self._how.has_ties_in_order:
+            return self._with_sorted_ties(rt, wanted)
+        if (batch := self._source.next(rt, wanted)) is None:
+            return None
+        column, position = batch
+        assert isinstance(column, Scanned)
+        self._tie_keys(column.covered())
+        return Batch(column, lambda place: self._position(*position(place)))
+
+    def peek(self, rt: Runtime, count: int) -> Column | None:
+        if not self._how.has_ties_in_order or (column := self._source.peek(rt, count)) is None:
+            return None
+        assert isinstance(column, Scanned)
+        self._tie_keys(column.covered())
+        return column
+
+    def _with_sorted_ties(self, rt: Runtime, wanted: int) -> Batch | None:
+        ready = self._ready
+        while len(ready) < min(wanted, Rows.SIZE_MAX):
+            batch = self._source.next(rt, max(1, wanted + 1 - len(ready) - len(self._run)))
+            docs = self._run + ([] if batch is None else batch.column.values())
+            if not docs:
+                break
+            keys = self._tie_keys([doc.values for doc in docs])
+            places = sorted_ties(keys, list(map(id_of, docs)), is_backward=self._is_backward)
+            end = len(docs) if batch is None else keys.index(keys[-1])
+            ready += selected(docs, places[:end])
+            self._run = docs[end:]
+            if len(self._run) > TIES_MAX:
+                raise Unusual
+        docs = ready[:wanted]
+        del ready[:wanted]
+        if not docs:
+            return None
+        column = Documents(docs, {doc.scan for doc in docs[:1] if isinstance(doc.scan, Scan)})
+        return Batch(column, lambda place: self._position(docs[place].values, docs[place].id))
+
+    def _tie_keys(self, entries: list[Any]) -> list[Any]:
+        return self._keys.tie_keys(entries, self._how.column, by_code_unit=self._how.by_code_unit)
+
+    def _position(self, values: Sequence[Any], doc_id: int) -> Any:
+        start = self._how.column
+        return self._keys.of(values[start : start + self._keys.count], is_copy=True)[0], doc_id
+
+
+def sorted_ties(keys: Sequence[Any], ids: list[int], *, is_backward: bool) -> list[int]:
+    """Return the places of consecutive entries, with those that have equal keys sorted by ID.
+
+    >>> sorted_ties(["b", "b", "a"], [9, 7, 1], is_backward=False)
+    [1, 0, 2]
+    """
+    runs = accumulate(chain([0], map(ne, keys[1:], keys)))
+    ranks = list(zip(runs, [-one for one in ids] if is_backward else ids, strict=True))
+    return sorted(range(len(ids)), key=ranks.__getitem__)

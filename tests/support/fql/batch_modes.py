@@ -1,0 +1,90 @@
+"""The selection of the plain evaluator and of batch sizes, for tests of the batch executor."""
+
+import random
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+
+from faunadb.fql.executor import subqueries
+from faunadb.fql.executor.batches import control, filters
+from faunadb.fql.planner import groups
+from faunadb.fql.runtime.state import Runtime
+from faunadb.model.codec import QueryResponse
+from faunadb.store import row_blocks
+from faunadb.store.keyspace import blocks
+from faunadb.store.writes.effects import Effects
+from support.fql.engine_store import EngineStore
+from support.fql.scan_data import evaluate
+
+_SIZES = (
+    (control, "BATCH_ROWS", (1, 2, 7, 512, 512)),
+    (control, "BATCH_ROWS_MIN", (1, 1, 3)),
+    (filters, "LOOK_AHEAD_FROM_ROWS", (1, 2, 16)),
+    (subqueries, "SETS_MAX", (2, 64)),
+    (groups, "ENTRIES_MAX", (2, 64)),
+    (row_blocks, "DECODER_FROM_ROWS", (0, 5, 64)),
+    (row_blocks, "NEARBY_IDS_MIN", (2, 24)),
+    (blocks, "BLOCK_PAIRS_MAX", (3, 16, 512)),
+)
+
+
+@contextmanager
+def plain_evaluator() -> Iterator[None]:
+    """Let the queries inside the block run without batches."""
+    initialize = Runtime.__post_init__
+
+    def without_batches(rt: Runtime) -> None:
+        initialize(rt)
+        rt.is_batched = False
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Runtime, "__post_init__", without_batches)
+        yield
+
+
+@contextmanager
+def random_sizes(rng: random.Random) -> Iterator[None]:
+    """Choose the sizes of batches and blocks for the queries inside the block."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module, name, sizes in _SIZES:
+            patch.setattr(module, name, rng.choice(sizes))
+        yield
+
+
+@contextmanager
+def counted_calls() -> Iterator[Counter[str]]:
+    """Count the functions that the plain evaluator calls, and the reads that it repeats."""
+    counts = Counter[str]()
+    call = Runtime.call
+    by_row = control.by_row
+
+    def counted_call(*args: Any) -> Any:
+        counts["calls"] += 1
+        return call(*args)
+
+    def counted_read(rt: Runtime, *args: Any) -> Any:
+        counts["repetitions"] += rt.is_batched is None
+        return by_row(rt, *args)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Runtime, "call", counted_call)
+        patch.setattr(control, "by_row", counted_read)
+        yield counts
+
+
+def assert_same_as_plain(
+    store: EngineStore, text: str, who: str = "server"
+) -> tuple[QueryResponse, Effects]:
+    """Compare a query's response and writes with those of the plain evaluator, and return them."""
+    found, effects = evaluate(store, text, who)
+    with plain_evaluator():
+        plain, expected = evaluate(store, text, who)
+    note = f"{who}: {text}"
+    assert plain.data == found.data, note
+    assert plain.http_status == found.http_status, note
+    assert plain.summary == found.summary, note
+    assert (expected.writes, expected.deferred) == (effects.writes, effects.deferred), note
+    return found, effects
