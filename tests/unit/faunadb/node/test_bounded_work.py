@@ -27,6 +27,7 @@ from faunadb.node.state.flush_queue import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.catalog import duplicates, index_backfill
 from faunadb.store.replicated.overlay import Overlay
+from faunadb.store.row_blocks import FIRST_BLOCK_ROWS
 from faunadb.store.writes import dead_ranges
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
 from faunadb.store.writes.effects import PART_PAIRS_MAX
@@ -189,7 +190,7 @@ def test_scan_seeks_past_superseded_versions(order: str) -> None:
         outcomes, visited = submit_counted(leader, text)
 
         assert [0, v, 0] == value(outcomes[0])
-        assert visited < 40
+        assert visited < 2 * FIRST_BLOCK_ROWS + 8  # A block is read before each of two seeks.
 
 
 def test_reads_skip_dead_range_after_first_poll(queue: Host) -> None:
