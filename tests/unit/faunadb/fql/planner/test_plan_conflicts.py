@@ -15,8 +15,9 @@ SCHEMA = """collection T {
   index byCity { terms [.address.city] }
 }"""
 DATA = """Set.sequence(1, 200).forEach(n => T.create({ id: n * 2, n: n, plain: n % 5,
-  kind: 'k#{n % 2}', status: 's#{n % 2}', tags: ['t#{n % 2}'], address: { city: 'c#{n % 2}' } }))"""
+  kind: "k#{n % 2}", status: "s#{n % 2}", tags: ["t#{n % 2}"], address: { city: "c#{n % 2}" } }))"""
 SETS = [
+    "T.byKind('k0')",
     "T.where(.kind == 'k0')",
     "T.where(.status == 's0' && .plain != 1)",
     "T.where(.status == 's0').order(.n)",

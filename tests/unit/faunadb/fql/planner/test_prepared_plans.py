@@ -254,10 +254,13 @@ def test_lookup_is_granted_only_for_the_values_of_each_caller(
         assert (200, [False, True, False]) == outcome(store, text, "@doc/Owner/2")
 
 
-def test_result_for_a_version_ends_with_a_write(
-    store: EngineStore,
-) -> None:
-    text = "let read = () => [1, 2, 1].map(n => C(n).exists());\n[read(), write(3), read()]"
+@pytest.mark.parametrize(
+    "read",
+    ["[1, 2, 1].map(n => C(n).exists())", "[C(1).exists(), C(2).exists(), C(1).exists()]"],
+    ids=["in a batch", "by row"],
+)
+def test_result_for_a_version_ends_with_a_write(store: EngineStore, read: str) -> None:
+    text = f"let read = () => {read};\n[read(), write(3), read()]"
     assert (200, [[True, False, True], None, [False] * 3]) == outcome(store, text, "@doc/Listed/1")
 
 
