@@ -188,7 +188,7 @@ def long_names(target: Target) -> list[Request]:
     leader, secret, name = target.members.leader(), target.secrets[0], "n" * 60_000
     for _ in range(6):
         secret = create_database(leader, secret, name) or secret
-    post(leader, secret, "Array.sequence(0, 200).forEach(n => Database.create({name: 'c#{n}'}))")
+    post(leader, secret, 'Array.sequence(0, 200).forEach(n => Database.create({name: "c#{n}"}))')
     return [partial(scrape, member) for member in target.members.members * 3]
 
 
