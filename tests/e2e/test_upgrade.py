@@ -34,7 +34,7 @@ from support.e2e.restores import Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_status, two_sites
 from support.e2e.topology import FAST_UPDATES, Topology, follower, pod_uids, under_load
-from support.upgrade import UPGRADES, Tree, upgrade_trees
+from support.upgrade import WORKING_TREE, Tree, previous_version
 from support.upgrade.application import Application
 from support.yaml_text import load_yaml
 
@@ -201,11 +201,11 @@ def upgrade_one_member_and_roll_back(primary: Topology, old: Version, new: Versi
 
 
 @pytest.mark.alone
-@pytest.mark.parametrize("name", UPGRADES)
 def test_upgrade_under_load_with_standby_rollback_and_restore(
-    name: str, kubernetes: Cluster, namespace: str, tmp_path: Path
+    kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
-    old, new = (load_version(kubernetes, tree) for tree in upgrade_trees(name, tmp_path / "source"))
+    old = load_version(kubernetes, previous_version(tmp_path / "source"))
+    new = load_version(kubernetes, WORKING_TREE)
     with sites_of(old, namespace, tmp_path) as sites:
         east, west, primary = sites.east, sites.west, Topology(sites.east)
         application = Application(east.endpoint(), east.secret(), east.ca_file())

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from faunadb.model.limits import MODES_FEATURE_LEVEL
 from support.e2e.workload import Workload
 from support.process.archive import (
     applied_state,
@@ -24,7 +25,7 @@ from support.process.archive import (
 from support.process.cluster import SECRET, Cluster, MemberProcess, cluster, run_program, wait_until
 from support.process.standby import administer, running_replayer, seeded_standby, wait_for_replay
 from support.s3 import s3_server
-from support.upgrade import REHEARSAL, UPGRADES, Tree, upgrade_trees
+from support.upgrade import WORKING_TREE, Tree, previous_version
 from support.upgrade.application import Application
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
@@ -89,6 +90,13 @@ def lead_with_each(
             application.check(member.address.endpoint)
 
 
+def accepts_mode(members: Cluster) -> bool:
+    """Make the database `closed` read-only, and return whether the cluster accepts that."""
+    response = members.leader().query('Database.byName("closed")!.update({mode: "read_only"})')
+    assert response.status in (200, 400), response
+    return 200 == response.status
+
+
 def upgrade_and_roll_back(
     primary: Cluster, workload: Workload, application: Application, old: Tree, new: Tree
 ) -> None:
@@ -99,7 +107,7 @@ def upgrade_and_roll_back(
             restart(primary, member, version)
             lead_with_each(primary, workload, application, primary[3], member)
             assert {old.feature_level} == reported(primary, "cluster_feature_level")
-            assert not any(reported(primary, "last_writer")), "the patch's field is not in use"
+            assert (old.feature_level >= MODES_FEATURE_LEVEL) == accepts_mode(primary)
 
 
 def check_restores_for_old_members(store: Path, old: Tree, new: Tree, mark: str) -> None:
@@ -119,16 +127,18 @@ def check_restores_for_old_members(store: Path, old: Tree, new: Tree, mark: str)
             assert mark == copy.leader().query('Mark.byId("1")!.t').data
 
 
-@pytest.mark.parametrize("name", UPGRADES)
 def test_upgrade_under_load_with_standby_rollback_and_restores(
-    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store, (old, new) = tmp_path / "store", upgrade_trees(name, tmp_path / "source")
+    store = tmp_path / "store"
+    old = previous_version(tmp_path / "source")
+    new = WORKING_TREE
     monkeypatch.setenv("PYTHONPATH", old.environment["PYTHONPATH"])  # for every new process
     with ExitStack() as stack:
         primary = stack.enter_context(primary_with_fencing_store(tmp_path))
         archiver = stack.enter_context(running_archiver(primary, store, primary.members))
         assert 200 == primary.leader().query('Collection.create({name: "Mark"})').status
+        assert 200 == primary.leader().query('Database.create({name: "closed"})').status
         create_backup(primary, store)
         standby = stack.enter_context(seeded_standby(store, 1))
         endpoints = [member.address.endpoint for member in primary.members]
@@ -162,10 +172,9 @@ def test_upgrade_under_load_with_standby_rollback_and_restores(
         assert 3 == len(primary.alive)
         run_command(primary, "fencing", "remove")  # The standby has no access to the record.
 
+        assert accepts_mode(primary)
         wait_for_replay(standby, newest_ts := write_mark(primary, "last"))
-        if name == REHEARSAL:
-            await_report(primary, "last_writer", writer := primary.leader().address.id)
-            await_report(standby, "last_writer", writer)
+        assert "read_only" == standby.leader().query('Database.byName("closed")!.mode').data
         new_state = stop(primary.followers()[0])
         archiver.wait_for(new_state[0])
         for folder, state in ((tmp_path / "old", old_state), (tmp_path / "new", new_state)):

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from released_versions import released_versions
 from support import upgrade
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
@@ -15,13 +14,10 @@ pytestmark = pytest.mark.process
 OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
 
 
-@pytest.fixture(params=["0.3.0", upgrade.REHEARSAL])
-def versions(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[upgrade.Tree, upgrade.Tree]:
+@pytest.fixture
+def versions(tmp_path: Path) -> tuple[upgrade.Tree, upgrade.Tree]:
     """An old version, and a new one with a higher feature level."""
-    for release in released_versions():
-        if release.version == request.param:
-            return upgrade.committed_version(release.commit, tmp_path), upgrade.WORKING_TREE
-    return upgrade.upgrade_trees(request.param, tmp_path)
+    return upgrade.released_version("0.3.0", tmp_path), upgrade.WORKING_TREE
 
 
 @pytest.fixture

@@ -31,10 +31,9 @@ from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.workqueue import ReconcileLoop, WorkQueue
 from faunadb.cli.connection import Connection
 from faunadb.cli.schema.client import SchemaClient
-from released_versions import released_versions
 from support.k8s.fake_databases import Namespaces, PortClient
 from support.process.cluster import SECRET, MemberProcess, Response, cluster
-from support.upgrade import committed_version
+from support.upgrade import released_version
 
 pytestmark = pytest.mark.process
 
@@ -653,8 +652,7 @@ def test_successor_inherits_no_access_whatever_the_tenant_has_prepared(
 
 
 def test_members_of_0_3_0_lose_the_issued_keys_and_pass_nothing_on(tmp_path: Path) -> None:
-    [release] = [each for each in released_versions() if each.version == "0.3.0"]
-    old = committed_version(release.commit, tmp_path)
+    old = released_version("0.3.0", tmp_path)
     with cluster(1, environments={1: old.environment}) as members:
         site = Site(members.leader())
         spec = site.declare("web", mode="ReadWrite")
