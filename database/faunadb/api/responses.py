@@ -100,7 +100,6 @@ class StreamingResponse(msgspec.Struct, frozen=True):
     """An open-ended response. The connection sends the headers and then calls `stream.begin`."""
 
     stream: StreamProducer
-    status: int = 200
     more_headers: Headers = ()
 
     @property

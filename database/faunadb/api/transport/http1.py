@@ -441,7 +441,7 @@ class Http1(Parser):
         self._stream = streaming.stream
         lines = (*streaming.headers, ("traceparent", trace.decode()))
         end = b"transfer-encoding: chunked\r\nconnection: close\r\n\r\n"
-        self._transport.write(_head(streaming.status, lines) + end)
+        self._transport.write(_head(200, lines) + end)
         streaming.stream.begin(self)
 
     # ------------------------------------------------------------ streams.Sink

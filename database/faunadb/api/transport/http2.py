@@ -435,7 +435,7 @@ class Http2(Parser):
             return
         trace = b"traceparent", response_traceparent(stream.request.headers.get("traceparent"))
         stream.request = _NO_REQUEST
-        fields = (*_fields(streaming.status, streaming.headers), trace)
+        fields = (*_fields(200, streaming.headers), trace)
         with suppress(ngh2.NGH2Error):
             self._session.send_response(stream_id, fields)
         self._producers[stream_id] = streaming.stream

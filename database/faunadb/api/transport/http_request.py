@@ -165,7 +165,8 @@ class HttpRequest(Request, kw_only=True):
         state.in_flight.remove(self)
         state.durations.add(state.now_s() - self._dispatched_s)
         is_throttled = isinstance(response, Response) and response.throttled
-        delay_s = self._count_rejection() if response.status == 401 else 0.0
+        is_rejection = isinstance(response, Response) and response.status == 401
+        delay_s = self._count_rejection() if is_rejection else 0.0
         if delay_s or (is_throttled and not self._is_client_shared):
             asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, self._end, send, response)
         else:
