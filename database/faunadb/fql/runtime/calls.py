@@ -5,6 +5,7 @@ that created the set, which the lambda records in `LambdaCode.site`.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import chain, repeat
 from typing import Any
 
@@ -27,7 +28,6 @@ from faunadb.fql.runtime.registry import (
     coerce_id,
     user_function_code,
 )
-from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.stack_traces import add_frame
 from faunadb.fql.runtime.state import (
     READ,
@@ -97,12 +97,14 @@ def is_callable(value: Any) -> bool:
 
 def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> Any:
     """Authorize and call a user-defined function, under the function's own role if it has one."""
+    definition = function.definition
     if (login := rt.login) is not None and not login.has_called:
-        login.has_called = True
-        charge_value(rt, list(args))  # A variable that they repeat counts each time.
+        login.begin_call(rt, args)
+        if definition.signature is not None:
+            with suppress(QueryError):  # This only charges. The call authorizes before it reports.
+                _check_arguments(rt, definition, args)
         with login.lifted(rt):
             return call_user_function(rt, function, args)
-    definition = function.definition
     code = authorized_code(rt, function, args)
     context = body_context(rt, definition)
     if (

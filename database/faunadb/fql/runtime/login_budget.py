@@ -9,18 +9,20 @@ The budget counts work and not time, so neither a slow machine nor stored code t
 compiled costs a login its place.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from faunadb.errors import LoginOverBudget, QueryError
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.compile_budget import punctuation_count
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import Runtime
 
 LOGIN_STEPS = 16_000  # less CPU time than one password hash
 BODY_BYTE_STEPS = 2
 PUNCTUATION_STEPS = 24  # A text is parsed up to four times, and compiled.
 TYPE_UNIT_STEPS = 10  # for each unit of `typecheck.work`
+ARGUMENT_STEPS_MAX = 128  # 8 KiB or 500 values. The work of the free call grows with them.
 
 
 class LoginBudget:
@@ -41,6 +43,14 @@ class LoginBudget:
 
     def charge_types(self, units: int) -> None:
         self._charge(TYPE_UNIT_STEPS * units)
+
+    def begin_call(self, rt: Runtime, args: Sequence[object]) -> None:
+        """Charge the arguments of the free call. A variable that they repeat counts each time."""
+        self.has_called = True
+        steps_left = rt.steps_left
+        charge_value(rt, list(args))
+        if steps_left - rt.steps_left > ARGUMENT_STEPS_MAX:
+            raise LoginOverBudget
 
     @contextmanager
     def suspended(self) -> Iterator[None]:

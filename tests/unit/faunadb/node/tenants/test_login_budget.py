@@ -116,3 +116,21 @@ def test_costly_login_continues_as_an_ordinary_query_and_is_applied_once(
         assert not keeps_its_place(site, host, text, caller)
 
     assert 1 + 2 * created == site.change("User.all().count()")
+
+
+@pytest.mark.parametrize("value", [f"'{'a b ' * 250}'", [0] * 60, [[]] * 15], ids=range(3))
+def test_variable_cannot_multiply_the_data_of_the_free_call(site: Site, value: object) -> None:
+    for copies, is_login in ((2, True), (30, False)):
+        text = f"let a = {value}; enter('sesame', {{ a: [{'a,' * copies}] }}).id"
+
+        assert is_login == keeps_its_place(site, site.follower, text, site.visitor)
+
+
+def test_check_of_the_arguments_is_not_free(site: Site) -> None:
+    codes = " | ".join(map(str, range(249)))
+    site.add_functions({"visit": "codes => logIn('sesame')"})
+    site.change(f"visit.definition.update({{ signature: '(codes: Array<{codes}>) => Any' }})")
+    for length, is_login in ((3, True), (100, False)):
+        text = {"fql": ["visit(", {"value": [{"@int": "248"}] * length}, ")"]}
+
+        assert is_login == keeps_its_place(site, site.follower, text, site.visitor)
