@@ -35,8 +35,11 @@ class _Body(msgspec.Struct):
 _Parts = msgspec.defstruct(
     "_Parts", [(f"p{n}", msgspec.Raw, msgspec.Raw()) for n in range(FRAGMENTS_MAX)], array_like=True
 )
-# `fql` is None for a value, an array or an object.
-_Template = msgspec.defstruct("_Template", [("fql", _Parts | None, None)])
+
+
+class _Template(msgspec.Struct):
+    # Null for a value, an array or an object. `_Parts` would be built for each repeated key.
+    fql: msgspec.Raw = msgspec.Raw(b"null")
 
 
 class _Outline(msgspec.Struct, frozen=True, gc=False):
@@ -50,6 +53,7 @@ class _BodyOutline(msgspec.Struct, frozen=True, gc=False):
 _decode_outline = msgspec.json.Decoder(_BodyOutline).decode
 _decode_body = msgspec.json.Decoder(_Body).decode
 _decode_fragment = msgspec.json.Decoder(str | _Template).decode
+_decode_parts = msgspec.json.Decoder(_Parts | None).decode
 
 
 def template_of(body: bytes) -> Hashable:
@@ -105,13 +109,13 @@ def _fragments(raw: msgspec.Raw, depth: int) -> Iterator[str | None]:
     fragment = _decode_fragment(raw)
     if isinstance(fragment, str):
         yield fragment
-    elif fragment.fql is None:
+    elif (parts := _decode_parts(fragment.fql)) is None:
         yield placeholder_text(0)
-    elif depth == DEPTH_MAX:
+    elif depth == DEPTH_MAX or depth * len(raw) > BODY_BYTES_MAX:
         yield None
     else:
         yield ""  # counts towards the limit, even if the template is empty
-        for part in filter(None, msgspec.structs.astuple(fragment.fql)):
+        for part in filter(None, msgspec.structs.astuple(parts)):
             yield from _fragments(part, depth + 1)
 
 

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import time
+import timeit
 import tracemalloc
 
 import pytest
@@ -74,6 +76,20 @@ def test_shape_does_not_decode_all_fragments_of_a_long_template(depth, fragment)
     finally:
         tracemalloc.stop()
     assert peak_bytes < len(body)
+
+
+@pytest.mark.parametrize("key", [b"fql", b"\\u0066ql"])
+def test_repeated_key_of_a_template_costs_no_more_than_an_unknown_key(key):
+    def cpu_s(name):
+        body = b'{"query":{%b"fql":["1"]}}' % (b'"%b":[],' % name * 20_000)
+        return min(timeit.repeat(lambda: query_text(body), timer=time.thread_time, number=1))
+
+    assert cpu_s(key) < 5 * cpu_s(key.replace(b"q", b"x"))
+
+
+@pytest.mark.parametrize(("depth", "expected"), [(2, "?"), (3, "...")])
+def test_large_template_is_scanned_at_fewer_levels(depth, expected):
+    assert expected == shape(nested(depth, {"value": "x" * 600_000}))
 
 
 @pytest.mark.parametrize("count", range(FRAGMENTS_MAX - 6, FRAGMENTS_MAX + 2))
