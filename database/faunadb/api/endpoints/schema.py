@@ -37,6 +37,11 @@ _ITEM_CHECKS = {"POST": "check", "DELETE": "check_delete"}
 _STATUS = frozenset({"status", "staged/status"})
 _GETS = _STATUS | {"files", "indexes"}
 _HEAD_BYTES_MAX = 4096
+_ALL_HEADS_BYTES_MAX = 1024 * 1024  # They are searched before admission (safety rule 29).
+_HEADS_TOO_LONG = (
+    f"Invalid request. The multipart headers of all files exceed {_ALL_HEADS_BYTES_MAX} bytes. "
+    "Send fewer files, or shorten their names."
+)
 _DIFFS = frozenset(("semantic", "summary", "textual"))
 _BOUNDARY = re.compile(r'boundary="?([^";]+)"?', re.IGNORECASE)
 _NAME = re.compile(  # anchored, because an unanchored search takes quadratic time
@@ -167,11 +172,15 @@ def multipart(content_type: str, body: bytes) -> tuple[tuple[str, str], ...]:
     if len(pieces) < 2 or not pieces[-1].startswith(b"--"):
         raise SchemaRequestError(400, "Invalid request")
     found: dict[str, str] = {}
+    heads_bytes = 0
     for piece in pieces[1:-1]:
         head, blank, content = piece.partition(b"\r\n\r\n")
         name = _NAME.search(head[:_HEAD_BYTES_MAX])
         if not blank or name is None or len(head) > _HEAD_BYTES_MAX:
             raise SchemaRequestError(400, "Invalid request")
+        heads_bytes += len(head)
+        if heads_bytes > _ALL_HEADS_BYTES_MAX:
+            raise SchemaRequestError(400, _HEADS_TOO_LONG)
         try:
             found[name[1].decode()] = content.decode()
         except UnicodeDecodeError:

@@ -220,3 +220,10 @@ def test_part_headers_are_parsed_in_linear_time() -> None:
 
     plain_s = min(parse_time_s(b"another-header:") for _ in range(5))
     assert min(parse_time_s(b"content-disposition:") for _ in range(5)) < 20 * max(plain_s, 1e-5)
+
+
+def test_part_headers_have_a_limit_in_total() -> None:
+    """They are searched before admission. 800 bytes hold the longest name twice, and more."""
+    assert 1024 == len(multipart(MULTIPART, body({f"{n:800}": "" for n in range(1024)})))
+    with pytest.raises(SchemaRequestError, match="headers of all files"):
+        multipart(MULTIPART, body({f"{n:3900}": "" for n in range(300)}))
