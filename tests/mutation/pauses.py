@@ -99,6 +99,14 @@ MUTATIONS = (
         test=f"{PAUSES}::test_paused_query_holds_no_reader",
     ),
     Mutation(
+        name="stack can overflow inside a pause",
+        file="node/overload/pauses.py",
+        old="            _require_stack(PAUSE_FRAMES)\n",
+        new="",
+        test=f"{PAUSES}::test_query_can_reach_a_pause_with_any_part_of_its_stack_left",
+        fails_with="Error",
+    ),
+    Mutation(
         name="paused evaluation has no ceiling",
         file="node/overload/pauses.py",
         old=">= self.ceiling_s:",

@@ -35,6 +35,7 @@ PLACES: dict[Hashable, int] = {WRITES: 1, Lane.MODERATE: 4, Lane.COSTLY: 4}
 OTHER_PLACES = 8  # These groups never wait, because their calls are not expected to pause.
 PAUSED_MAX = 128  # Further evaluations move to a worker.
 PAUSED_BYTES_MAX = 16 * 1024 * 1024
+PAUSE_FRAMES = 30  # of the stack, which is about twice what a pause needs
 _TOO_SLOW = (
     "The query did not finish within its timeout. Nothing was applied. Process less data per "
     "query, or raise the query timeout."
@@ -129,6 +130,7 @@ class Evaluation(TimeLimit, Generic[T]):
         """Pause until the next turn. Raises `OverBudget` after a `stop`, and at the ceiling."""
         if self.stop is None:
             assert self.around_pause is not None
+            _require_stack(PAUSE_FRAMES)
             self.around_pause(self._pause)
         if self.stop is not None or self._work_s >= self.ceiling_s:
             self.until_s = 0.0
@@ -310,6 +312,18 @@ class Evaluations:
         else:
             self._remove(evaluation)
             evaluation.done(outcome)
+
+
+def _require_stack(frames: int) -> bool:
+    """Return True if `frames` further calls fit on the stack, and otherwise raise `OverBudget`.
+
+    A pause runs on the query's stack. An overflow in it would leave the query with a closed reader,
+    or interrupt an update of the leader's tip. `map` makes the calls count for the C stack too.
+    """
+    try:
+        return not frames or all(map(_require_stack, [frames - 1]))
+    except RecursionError:
+        raise OverBudget("stack") from None
 
 
 def _new_stack() -> greenlet:

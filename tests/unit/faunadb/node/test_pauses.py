@@ -447,6 +447,40 @@ def test_deep_recursion_moves_to_a_worker_after_pauses(world: World) -> None:
     assert 1 == len(world.leader.workers.jobs)
 
 
+@pytest.mark.parametrize("write", ["", "Total.create({})\n"], ids=["read", "write"])
+def test_query_can_reach_a_pause_with_any_part_of_its_stack_left(world: World, write: str) -> None:
+    start = world.evaluations.start
+
+    def frames_left() -> int:
+        try:
+            return frames_left() + 1
+        except RecursionError:
+            return 0
+
+    def descend(depth: int, work: Callable[[], object]) -> object:
+        return descend(depth - 1, work) if depth else work()
+
+    def start_with(frames: int, call: Any, stored: Any, work: Any, *rest: Any, **named: Any) -> Any:
+        def deep(*arguments: Any) -> object:
+            return descend(frames_left() - frames, partial(work, *arguments))
+
+        return start(call, stored, deep, *rest, **named)
+
+    text = f"{write}Item.all().reverse().map(.n).toArray()"
+    world.data(text)
+    world.evaluations.now_s = stepping_clock(1)
+    for frames in range(25, 115):
+        vars(world.evaluations)["start"] = partial(start_with, frames)
+        outcomes = world.leader.submit(query(text, caller=SHOP))
+        world.cluster.pump()
+        needs_worker = bool(world.leader.workers.jobs)
+        run_workers(world.leader)
+
+        assert [5, 4, 3, 2, 1] == value(*outcomes)
+
+    assert not needs_worker
+
+
 @pytest.mark.parametrize("event", ["install", "discard"])
 def test_paused_read_fails_if_the_state_is_replaced(world: World, event: str) -> None:
     def replace() -> None:
