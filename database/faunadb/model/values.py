@@ -164,7 +164,7 @@ Value = (
 Fields = dict[str, Value]
 
 
-def resolved(value: Value, time: Time) -> Value:
+def resolved(value: Value, time: Value) -> Value:
     """Return `value` with every `TransactionTime` replaced by `time`."""
     if isinstance(value, TransactionTime):
         return time

@@ -11,7 +11,6 @@ from collections.abc import Container, Sequence
 
 import msgspec
 
-from faunadb.errors import QueryError
 from faunadb.model.schema import Document, IndexDefinition
 from faunadb.store.catalog.index_backfill import retire_text_index
 from faunadb.store.documents import DecodedVersions, as_staged
@@ -28,19 +27,12 @@ from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.constraints import check_unique
 from faunadb.store.writes.document_writes import WrittenDocument, encode_document
 
-# About 400 days, chosen so that the hour, minute and second differ too.
-TIME_PROBE_OFFSET_US = 34_587_197_123_457
-
 
 class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
-    """Writes documents to `buffer`. `written` has the state of each one by its prefix.
-
-    `is_time_final` means that the query commits at exactly its snapshot time or not at all.
-    """
+    """Writes documents to `buffer`. `written` has the state of each one by its prefix."""
 
     buffer: Buffer
     decoded: DecodedVersions
-    is_time_final: bool
     written: dict[bytes, WrittenDocument] = {}
 
     def put(self, context: IndexContext, new: Document, *, enforce_unique: bool) -> None:
@@ -129,11 +121,8 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         entries: dict[bytes, Entry] = {}
         coll = context.coll
         by_index = []
-        may_be_retimed = not self.is_time_final and document.ts is None
         for index in indexes:
             found = compute_entries(context, index, document)
-            if may_be_retimed and index.id in coll.computed_index_ids:
-                _check_time_independent(context, index, document, found)
             if index.unique and stored is not None:
                 by_index.append((index, found))
             entries |= found
@@ -144,22 +133,3 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
             context = msgspec.structs.replace(context, coll=staged)
             entries |= self._entries(context, staged.maintained_indexes, migrated)
         return entries
-
-
-def _check_time_independent(
-    context: IndexContext, index: IndexDefinition, document: Document, found: dict[bytes, Entry]
-) -> None:
-    """Raise `invalid_request` if the entries `found` depend on a timestamp that may change."""
-    probe = msgspec.structs.replace(context, now_us=context.now_us + TIME_PROBE_OFFSET_US)
-    if _fixed_entries(found) != _fixed_entries(compute_entries(probe, index, document)):
-        raise QueryError(
-            "invalid_request",
-            f"Index {index.name} covers a computed field that depends on the transaction's "
-            "time, which is not known yet in a long-running query. Write fewer documents per "
-            "query, or store `Time.now()` in place of `TransactionTime()`.",
-        )
-
-
-def _fixed_entries(entries: dict[bytes, Entry]) -> dict[bytes, bytes]:
-    """Return the entries whose keys do not contain a `TransactionTime` placeholder."""
-    return {prefix: entry.raw for prefix, entry in entries.items() if not entry.deferred}

@@ -8,6 +8,7 @@ passes documents to a `DocumentWriter`, and definitions to a `CatalogWriter`. Wr
 from collections.abc import Callable, Iterator
 from typing import Self
 
+from faunadb.errors import QueryError
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import DATABASES, CollectionDefinition, Document, Schema
 from faunadb.model.values import Fields, Time, Value
@@ -17,8 +18,10 @@ from faunadb.store.catalog.duplicates import queue_search, searchable_constraint
 from faunadb.store.catalog.loads import LoadWriter
 from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.catalog.writer import CatalogWriter
-from faunadb.store.document_writer import TIME_PROBE_OFFSET_US, DocumentWriter
+from faunadb.store.document_writer import DocumentWriter
 from faunadb.store.documents import decode_without_data
+from faunadb.store.indexes.commit_time import time_dependent_index
+from faunadb.store.indexes.entries import IndexContext
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import COMPRESSED_FROM_BYTES
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -63,7 +66,7 @@ class QueryView(ReadView):
             complete_through_us = snapshot_ts
         ReadView.__init__(self, buffer, schema, computer, complete_through_us)
         self.ancestors, self._schema_of, self._generate_id = ancestors, schema_of, generate_id
-        self._writer = DocumentWriter(buffer, self._decoded, complete_through_us == snapshot_ts)
+        self._writer = DocumentWriter(buffer, self._decoded)
 
     # ------------------------------------------------------------ other databases
 
@@ -241,11 +244,22 @@ class QueryView(ReadView):
     def _compute(
         self, coll: CollectionDefinition, name: str, document: Document, now_us: int
     ) -> Value:
-        """Tie the query to its snapshot's time if an indexed value depends on the commit time."""
+        """Tie the query to its snapshot's time if an indexed value depends on the commit time.
+
+        A worker cannot commit at that time, and raises `invalid_request` instead.
+        """
         value = super()._compute(coll, name, document, now_us)
-        is_provisional = document.ts is None and self._writer.is_time_final
-        probe_us = now_us + TIME_PROBE_OFFSET_US
-        if is_provisional and value != super()._compute(coll, name, document, probe_us):
+        if document.ts is not None:
+            return value
+        context = IndexContext(self.schema.scope, coll, super()._compute, now_us, self._meter)
+        if (index := time_dependent_index(context, name, document, value)) is not None:
+            if self._complete_through_us != self.snapshot_ts:
+                raise QueryError(
+                    "invalid_request",
+                    f"Index {index.name} covers a computed field that depends on the transaction's "
+                    "time, which is not known yet in a long-running query. Write fewer documents "
+                    "per query, or store `Time.now()` in place of `TransactionTime()`.",
+                )
             self._buffer.valid_before = self.snapshot_ts + 1
         return value
 

@@ -379,11 +379,11 @@ def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Docu
     if first in _META:
         return None if rest else _META[first](document)
     if first == "data":
-        return _get_path(document.data, rest)
+        return get_path(document.data, rest)
     if first in context.coll.computed_field_names:
         context.meter.charge_memory(_COLUMN_VALUE_BYTES)
-        return _get_path(context.compute(context.coll, str(first), document, context.now_us), rest)
-    return _get_path(document.data, path)
+        return get_path(context.compute(context.coll, str(first), document, context.now_us), rest)
+    return get_path(document.data, path)
 
 
 _META: dict[str | int, Callable[[Document], Value]] = {
@@ -395,7 +395,7 @@ _META: dict[str | int, Callable[[Document], Value]] = {
 }
 
 
-def _get_path(value: Value, path: Sequence[str | int]) -> Value:
+def get_path(value: Value, path: Sequence[str | int]) -> Value:
     for part in path:
         if isinstance(value, dict):
             value = value.get(str(part))
