@@ -19,7 +19,7 @@ from faunadb.errors import Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
 from faunadb.node.overload.costs import WRITES, Costs, group_for, lane_of_kind
-from faunadb.node.overload.pauses import SLICE_S, Evaluations
+from faunadb.node.overload.pauses import PLACES, SLICE_S, Evaluations
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue, Path
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock
@@ -196,7 +196,9 @@ class RunQueue:
 
     def _refuse_first_if_late(self, turn: _Turn, waited_s: float) -> bool:
         first = turn[0]
-        spare_s = first.deadline_s - self._now_s()
+        # The paused evaluations of a group share its time, so each lasts for that many intervals.
+        expected_s = PLACES.get(turn.path[0].kind, 0) * self.backlog.interval_s(turn.lane)
+        spare_s = first.deadline_s - self._now_s() - expected_s
         if refusal := self.backlog.late_refusal(turn.lane, first.query, waited_s, spare_s):
             first.done(refusal)
         return refusal is not None

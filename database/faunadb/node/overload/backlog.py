@@ -140,6 +140,10 @@ class Backlog:
                 return self.refuse(lane, query)
         return None
 
+    def interval_s(self, lane: Lane) -> float:
+        """Return the interval at which a lane with waiting requests is served, or 0 if unknown."""
+        return min(self._branches[lane,].intervals_s)
+
     def late_refusal(
         self, lane: Lane, query: Query, waited_s: float, spare_s: float
     ) -> Overloaded | None:

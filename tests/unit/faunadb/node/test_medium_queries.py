@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from faunadb.errors import Overloaded
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.node.overload import pauses
 from faunadb.node.overload.costs import CEILING_S, LIMITED_CEILING_S
@@ -344,3 +345,13 @@ def test_tenant_with_one_long_item_at_a_time_gets_an_equal_share() -> None:
         spent_ms[tenant[0]] += round(1000 * cost_s)
 
     assert pytest.approx(spent_ms[1], rel=0.1) == spent_ms[2]
+
+
+@pytest.mark.parametrize("text", [SUM % 50, INVOICE % 100], ids=["read", "write"])
+def test_query_that_would_time_out_in_its_turns_is_refused(world: World, text: str) -> None:
+    world.share = 0.25
+    world.latency_s(text)
+
+    outcomes = world.finish(world.send(text, 40, timeout_ms=4700))
+
+    assert {200, Overloaded} == set(statuses([*outcomes]))
