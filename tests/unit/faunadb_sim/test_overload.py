@@ -90,7 +90,9 @@ def charge_evaluations(host: Host) -> None:
             return work(evaluation, *arguments)
         now_us = max(clock.busy_until_us, host.scheduler.now_us)
         clock.busy_until_us = host.paused_until_us = now_us + COST_US // (4 if is_long else 1)
-        if is_long:
+        if is_long:  # The real pool of workers records this cost when the job ends.
+            assert call.shape is not None
+            evaluations.costs.record(call.query, call.shape, 1 / CAPACITY, is_complete=True)
             raise OverBudget
         return work(evaluation, *arguments)
 
