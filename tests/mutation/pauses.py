@@ -104,7 +104,7 @@ MUTATIONS = (
         old="            _require_stack(PAUSE_FRAMES)\n",
         new="",
         test=f"{PAUSES}::test_query_can_reach_a_pause_with_any_part_of_its_stack_left",
-        fails_with="Error",
+        fails_with="TypeError",
     ),
     Mutation(
         name="paused evaluation has no ceiling",
