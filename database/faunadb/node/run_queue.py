@@ -172,6 +172,9 @@ class RunQueue:
                 lane = lane_of_kind(query)
                 tenant = query.tenant.path
                 path = group_for(query, lane), *tenant
+                if self.costs.place(call)[0] is not lane:
+                    # Admission watches the other lane, so such calls must not pile up in this one.
+                    path += ("routing",)
             if (turn := turns.get(path)) is None:
                 turn = _Turn(lane, tenant, path, now_s, may_refuse=may_refuse)
                 turns[path] = turn
