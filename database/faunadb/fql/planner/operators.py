@@ -14,9 +14,8 @@ from itertools import compress, count, islice, repeat
 from operator import not_
 from typing import Any
 
-from faunadb.fql.executor.batches.filters import Authorize, Regrouped
+from faunadb.fql.executor.batches.filters import Authorize
 from faunadb.fql.executor.batches.operators import (
-    ALL,
     BlockScan,
     Chain,
     Demand,
@@ -67,8 +66,8 @@ class PlanOperators:
 
     @property
     def _is_watched(self) -> bool:
-        """Whether the plans would show a `Fallback` that hidden entries have caused."""
-        return self._rt.explained is not None and self._reading.is_hidden and not self._is_readable
+        """Whether plans or hints would show where hidden or old entries have ended a block."""
+        return self._rt.hints is not None and not self._rt.exact_stats
 
     def _is_granted(self) -> bool:
         """Return whether the terms of each lookup prove a read predicate."""
@@ -92,12 +91,12 @@ class PlanOperators:
             return self._race(with_base=with_scan)
         if plan is not None and is_unordered and not any(one.path.mva for one in plan.index.values):
             self._demand = self._demand if self._fields.is_free else self._demand.with_values
-            return self._regrouped(self._accepted(Chain(map(self._entries, self._lookups))))
+            return self._accepted(Chain(map(self._entries, self._lookups)))
         if plan is not None and is_in_id_order(plan) and len(lookups := self._occupied()) == 1:
             lower, upper = reading.bounds(lookups[0].prefix)
             lookup = lookups[0]._replace(lower=lower, upper=upper)
             found = self._entries(lookup, is_backward=base.backward)
-            return self._regrouped(self._accepted(Numbered(found, lambda _, position: position[1])))
+            return self._accepted(Numbered(found, lambda _, position: position[1]))
         has_stream = any(map(is_in_id_order, plans))  # It would outrun the scan.
         can_end_early = has_stream and self._demand is Demand.SOME
         is_union = len(plans) < len(self._choice.options)
@@ -142,7 +141,7 @@ class PlanOperators:
         if not (rivals and isinstance(called, Plan) and called.index is call.definition(rt)):
             found = None
         elif self._fields.is_free:
-            is_long = self._demand is not Demand.SOME and plans == rivals
+            is_long = self._demand is not Demand.SOME and plans == rivals and not self._is_watched
             reads = [_id_blocks(rt, reading, plan) for plan in plans]
             entries = open_set(rt, call, self._after, self._demand) if is_long else None
             found = entries and Paced(entries, reads)
@@ -171,7 +170,7 @@ class PlanOperators:
         entries = reading.entries(self._choice, with_base=with_base)
         rows = Rows((doc, position) for _, doc, position in entries)
         scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
-        return self._regrouped(self._accepted(Found(rows, scan, is_readable=self._is_readable)))
+        return self._accepted(Found(rows, scan, is_readable=self._is_readable))
 
     def _sorted_by_id(self, reading: ById, plans: Sequence[Plan], *, with_scan: bool) -> Operator:
         rt = self._rt
@@ -243,10 +242,6 @@ class PlanOperators:
             found = reported(rt, found, *self._reading.operation(index))
         return found
 
-    def _regrouped(self, found: Operator) -> Operator:
-        """Return the last operator of a read, whose batches reveal no hidden document."""
-        return Regrouped(found) if self._reading.is_hidden and not self._is_readable else found
-
     def _beyond_plan(self, formula: Formula) -> Formula:
         """Return `formula` without the constraints that the lookups of the only plan ensure."""
         plan = self._plan
@@ -266,7 +261,7 @@ class PlanOperators:
         def rest(_: int, last: Any) -> Elements:
             return start(after if last is None else last).elements(choice, with_base=with_base)
 
-        return self._regrouped(Fallback(found, rest))
+        return Fallback(found, rest)
 
     def _repeated_by_row(self, found: Operator) -> Operator:
         """Return `found`, the only lookup of a sort. If it gives up, that is read again by row."""
@@ -281,7 +276,7 @@ class PlanOperators:
             rt.own_reads = counted  # Hidden entries can be the cause of this second read.
             return elements
 
-        return self._regrouped(Fallback(found, rest))
+        return Fallback(found, rest)
 
 
 def _rows_of(
@@ -304,26 +299,34 @@ def _blocks_in_id_order(
 ) -> Iterator[RowBlock]:
     """Yield the documents of the plan that has the fewest entries, once its IDs are sorted.
 
-    The plans take turns, as in `ById`, and the scan yields its documents meanwhile.
+    The plans take turns, as in `ById`, and the scan yields its documents meanwhile. Their number
+    follows from the entries of the shortest plan, because old versions shift the ends of blocks.
     """
     fields = reading.source.fields
     reads = [(_id_blocks(rt, reading, plan), list[int]()) for plan in plans]
     scanned = _scanned_blocks(rt, reading, wanted)
-    quota = by_row.FIRST_ENTRIES if with_scan else ALL
+    documents: RowBlock | None = None  # The next block of the scan.
+    scanned_count = 0
     last = -1 if after is None else after
     while True:
         blocks, found = min(reads, key=lambda read: len(read[1]))
+        quota = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+        while with_scan and scanned_count < quota:
+            if (documents := documents or next(scanned, None)) is None:
+                return
+            if scanned_count + len(documents) > quota:
+                break
+            yield documents
+            scanned_count += len(documents)
+            (last,) = documents.ids([len(documents) - 1])
+            documents = None
         if (ids := next(blocks, None)) is None:
             break
         found += ids
         if len(found) > by_row.SORTED_IDS_MAX:
             raise Unusual  # `ById` sorts them in several passes.
-        while sum([len(known) for _, known in reads]) >= quota:
-            if (documents := next(scanned, None)) is None:
-                return
-            yield documents
-            quota += len(documents) * by_row.ENTRIES_PER_TURN
-            (last,) = documents.ids([len(documents) - 1])
+    if documents is not None:  # The rest of the quota is read by ID.
+        found += documents.ids(range(quota - scanned_count))
     rest = sorted(set(filter(last.__lt__, found)))
     yield from rt.view.documents(fields.coll.id, at=fields.at).blocks(rest, wanted)
 

@@ -1,8 +1,8 @@
 """The operators that only a planned read needs. `PlanOperators` combines them."""
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import accumulate, chain
-from operator import and_, ne
+from itertools import accumulate, chain, islice
+from operator import and_, eq, ne
 from typing import Any
 
 from faunadb.fql.executor.batches.columns import Column, selected
@@ -50,17 +50,18 @@ class Paced(Operator):
 
     def __init__(self, source: Operator, rivals: Sequence[Iterator[list[int]]]) -> None:
         self._source = source
-        self._rivals = chain.from_iterable(zip(*rivals, strict=False)) if rivals else None
+        ids = zip(*map(chain.from_iterable, rivals), strict=False)
+        self._rivals = chain.from_iterable(ids) if rivals else None
         self._count = 0
-        self._rival_count = 0
+        self._turn_end = 0  # It is independent of the ends of blocks, which old versions shift.
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        size = FIRST_TURN_ROWS + self._count
-        while self._rivals is not None and self._rival_count < size:
-            if (ids := next(self._rivals, None)) is None:
+        if self._count == self._turn_end:
+            size = max(FIRST_TURN_ROWS, self._count)
+            if self._rivals is not None and len(list(islice(self._rivals, size))) < size:
                 raise Unusual
-            self._rival_count += len(ids)
-        if (batch := self._source.next(rt, min(wanted, size))) is not None:
+            self._turn_end += size
+        if (batch := self._source.next(rt, min(wanted, self._turn_end - self._count))) is not None:
             self._count += batch.column.size
         return batch
 
@@ -159,7 +160,7 @@ class InOrder(Operator):
             end = len(docs) if batch is None else keys.index(keys[-1])
             ready += selected(docs, places[:end])
             self._run = docs[end:]
-            if len(self._run) > TIES_MAX:
+            if any(map(eq, keys, keys[TIES_MAX:])):
                 raise Unusual
         docs = ready[:wanted]
         del ready[:wanted]

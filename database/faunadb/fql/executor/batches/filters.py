@@ -15,14 +15,13 @@ from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.calls import Memo, accepted
 from faunadb.fql.executor.batches.columns import Column, Repeated, places_of
 from faunadb.fql.executor.batches.documents import Documents, Joined, readable
-from faunadb.fql.executor.batches.operators import ALL, Batch, Operator, reported
+from faunadb.fql.executor.batches.operators import ALL, Batch, Demand, Operator, open_set, reported
 from faunadb.fql.executor.scans import Scan
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.runtime.state import OBSERVATION, NeedsRows, Runtime
+from faunadb.fql.runtime.state import OBSERVATION, NeedsRows, Runtime, SetValue
 
 LOOK_AHEAD_FROM_ROWS = 2  # A filter looks ahead if it expects to reject at least this many rows.
 LOOK_AHEAD_STEPS_MAX = 256  # For each row, on average. It limits the work that may be wasted.
-SELECTIVE_ROWS = 16  # A filter is selective if it accepts one of this many rows.
 T = TypeVar("T")
 
 
@@ -67,12 +66,12 @@ class Filter(Operator):
             if expected >= wanted + LOOK_AHEAD_FROM_ROWS:
                 self._look_ahead(rt, expected)
         if ahead := self._ahead:
-            count = next(islice(compress(range(len(ahead)), ahead), wanted - 1, None), ALL) + 1
-            count = min(count, len(ahead))
+            last = next(islice(compress(range(len(ahead)), ahead), wanted - 1, None), None)
+            count = self._count_ahead(wanted) if last is None else last + 1
         if (batch := self.source.next(rt, min(count, self.rows_max - self.row_count))) is None:
             return None
         column, position = batch
-        keep = ahead[: column.size] or self.test(rt, column)
+        keep = ahead[: column.size] if column.size <= len(ahead) else self.test(rt, column)
         del ahead[: column.size]
         places = places_of(keep, column.size)
         self.row_count += column.size
@@ -83,12 +82,29 @@ class Filter(Operator):
         kept = column.take(places) if places else Column([])
         return Batch(kept, lambda place: position(places[place]))
 
+    def _count_ahead(self, wanted: int) -> int:
+        """Return how many rows to read if fewer than `wanted` of those ahead have passed.
+
+        Hidden versions decide how far a `Regrouped` source can peek. The count therefore ends where
+        a batch would have ended without a look-ahead.
+        """
+        ahead = self._ahead
+        if wanted == 1 or type(self.source) is not Regrouped:
+            return len(ahead)
+        count = 0
+        while (end := count + min(wanted, control.BATCH_ROWS)) <= len(ahead):
+            wanted -= ahead[count:end].count(True)
+            count = end
+        return count or wanted
+
     def peek(self, rt: Runtime, count: int) -> Column | None:
         while self._ahead or self._look_ahead(rt, count):
             if places := places_of(self._ahead, len(self._ahead)):
                 column = self.source.peek(rt, len(self._ahead))
                 known = [place for place in places[:count] if column and place < column.size]
                 return column.take(known) if column and known else None
+            if type(self.source) is Regrouped:
+                break  # Skipping these rows would shift the later batches.
             self._read(rt, 1)  # The consumer needs a later row, so it needs all of these.
         return None
 
@@ -128,33 +144,21 @@ def _without_reads(
 class Where(Filter):
     """The elements that the `function` of a set with the time `at` accepts."""
 
-    __slots__ = ("_at", "_function", "_has_read", "_is_single")
+    __slots__ = ("_at", "_function", "_has_read")
 
     def __init__(self, source: Operator, function: Any, at: int | None) -> None:
         super().__init__(source)
         self._function = function
         self._at = at
-        self._has_read = False  # The function has read another document in its last batch.
-        self._is_single = False
-
-    def _read(self, rt: Runtime, wanted: int) -> Batch | None:
-        # `Regrouped` lets a selective filter look ahead only if it takes one element at a time.
-        if (
-            type(self.source) is Regrouped
-            and 1 < wanted < control.BATCH_ROWS
-            and not self._has_read
-        ):
-            kept = self.row_count - self._rejected
-            self._is_single |= self._rejected > SELECTIVE_ROWS * (kept + 1)
-        return super()._read(rt, 1 if self._is_single else wanted)
+        self._has_read = False  # The memo may hold the result of a read that counts.
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
-        # Once it may look ahead, a row must cause the same reads whether or not it has done so.
-        rows_min = 1 if self._rejected and not rt.exact_stats else control.BATCH_ROWS_MIN
+        # A look-ahead uses the memo, and a row must cause the same reads with or without one.
+        rows_min = 1 if self._has_read else control.BATCH_ROWS_MIN
         predicate = Repeated(self._function, column.size)
         reads = rt.own_reads
         found = accepted(rt, predicate, column, self._at, self.memo, rows_min=rows_min)
-        self._has_read = rt.own_reads > reads
+        self._has_read |= rt.own_reads > reads and column.size >= rows_min and not rt.exact_stats
         return found
 
     def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
@@ -186,34 +190,22 @@ class Authorize(Filter):
 
 
 class Regrouped(Operator):
-    """The readable documents of `source` in batches whose sizes do not depend on hidden ones.
+    """The elements of `source` in full batches, whose sizes depend only on what is wanted."""
 
-    The reads of a function, and so the statistics and the plans, depend on the sizes of its
-    batches. How far `peek` can see depends on hidden documents, so it is allowed only for a
-    consumer that takes one element at a time.
-    """
-
-    __slots__ = ("_has_ended", "_is_single", "_peeked", "_pending", "_source")
+    __slots__ = ("_has_ended", "_pending", "_source")
     PARTS_MAX = 16  # Each part keeps a block in memory.
 
     def __init__(self, source: Operator) -> None:
         self._source = source
         self._pending: list[Batch] = []
         self._has_ended = False
-        self._is_single = False
-        self._peeked = 0  # The elements that the consumer has seen, and not taken yet.
 
     def peek(self, rt: Runtime, count: int) -> Column | None:
         if rt.hints is not None:
             return None  # A function adds hints for the rows at which it looks ahead.
-        if self._pending or not self._is_single or (column := self._source.peek(rt, count)) is None:
-            return None
-        self._peeked = max(self._peeked, column.size)
-        return column
+        return None if self._pending else self._source.peek(rt, count)
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        self._is_single = wanted <= max(1, self._peeked)
-        self._peeked = max(0, self._peeked - wanted)
         size = min(wanted, control.BATCH_ROWS)
         parts = self._pending
         count = sum([part.column.size for part in parts])
@@ -234,6 +226,16 @@ class Regrouped(Operator):
         return _joined(parts) if parts else None
 
 
+def open_for_function(rt: Runtime, source: SetValue, after: Any, demand: Demand) -> Operator:
+    """Return the result of `open_set` for a consumer that calls a function for each batch.
+
+    The reads of that function, and so the statistics and the plans, depend on the sizes of the
+    batches. Those must not reveal the hidden documents and the old versions that a scan skips.
+    """
+    found = open_set(rt, source, after, demand.with_values)
+    return Regrouped(found) if rt.is_batched and not rt.exact_stats else found
+
+
 def _part_of(batch: Batch, places: range) -> Batch:
     column, position = batch
     return Batch(column.take(places), lambda place: position(places[place]))
@@ -249,7 +251,8 @@ def _joined(parts: list[Batch]) -> Batch:
         number = bisect_right(starts, place) - 1
         return parts[number].position(place - starts[number])
 
-    if all(isinstance(column, Documents) for column in columns):
+    are_documents = all(isinstance(column, Documents) for column in columns)
+    if are_documents and len({(column.coll, id(column.at)) for column in columns}) == 1:
         return Batch(Joined(columns), position)
     return Batch(Column([value for column in columns for value in column.values()]), position)
 
@@ -273,4 +276,4 @@ def authorized(
         return reported(rt, operator, *report)
     if rt.exact_stats:
         return Authorize(reported(rt, operator, *report), scan)
-    return Regrouped(reported(rt, Authorize(operator, scan), *report))
+    return reported(rt, Authorize(operator, scan), *report)

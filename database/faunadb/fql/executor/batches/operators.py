@@ -291,7 +291,7 @@ class Fallback(Operator):
     `rest` gets the number of elements so far, and the position of the last one or None.
     """
 
-    __slots__ = ("_count", "_last", "_rest", "_source")
+    __slots__ = ("_count", "_last", "_own_reads", "_rest", "_source")
 
     def __init__(
         self, source: Operator, rest: Callable[[int, Any], Iterator[tuple[Any, Any]]]
@@ -299,12 +299,17 @@ class Fallback(Operator):
         self._source = source
         self._rest = rest
         self._count = 0
+        self._own_reads = 0
         self._last: Batch | None = None
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        others = rt.own_reads - self._own_reads
         try:
             batch = self._source.next(rt, wanted)
+            self._own_reads = rt.own_reads - others
         except Unusual:
+            # Counting the documents that were not returned would reveal where a block has ended.
+            rt.own_reads = min(rt.own_reads, others + self._count)
             batch = self._switch().next(rt, wanted)
         if batch is not None:
             self._count += batch.column.size
