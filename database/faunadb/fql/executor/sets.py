@@ -805,6 +805,8 @@ def count_of(rt: Runtime, source: SetValue) -> int:
 
 
 def _count(rt: Runtime, source: SetValue) -> int:
+    if not rt.is_batched:
+        return sum(1 for _ in iterate(rt, source))  # It holds one element at a time.
     count = 0
     for batch in batches_of(rt, open_set(rt, source, None, Demand.COUNT)):
         rt.charge(batch.column.size >> 3)

@@ -55,6 +55,10 @@ PAGE_SIZE_MAX = 16_000
 ELEMENTS_MAX = 16_000
 STRING_UNITS_MAX = 16_777_216
 FREE_READ_BYTES = 1024  # Reads up to this size cost only the fixed steps of a document.
+# A batch holds the documents of all its rows. If this many consecutive documents have more than
+# this many bytes, the plain evaluator repeats the read.
+WINDOW_READS = 512
+WINDOW_BYTES_MAX = 8 * 1024 * 1024
 # The built-in roles that can read every user document and its history.
 SERVER_ROLES = frozenset({"admin", "server", "server-readonly"})
 _RENEWED_CLAIMS = dict.fromkeys(("iat", "nbf", "exp", "jti"))
@@ -614,6 +618,8 @@ class Runtime:
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     # True during a read in batches, False while the plain evaluator repeats one, and else None.
     is_batched: bool | None = None
+    window_end: int = 0  # The value of `reads` at which `window_bytes` starts again.
+    window_bytes: int = 0  # See `WINDOW_BYTES_MAX`.
     in_predicate: bool = False  # True while a role predicate runs.
     predicates: "PredicateCache | None" = None  # With None, each predicate is evaluated in full.
     unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
@@ -759,6 +765,17 @@ class Runtime:
         if new_bytes > FREE_READ_BYTES:
             self.bytes_charged += new_bytes & ~255  # The rest is charged with the next bytes.
             self.charge(new_bytes >> 8)
+            if self.is_batched:
+                self._hold(new_bytes)
+
+    def _hold(self, size_bytes: int) -> None:
+        """Raise `NeedsRows` if the latest documents are too large to keep in a batch."""
+        if self.reads >= self.window_end:
+            self.window_end = self.reads + WINDOW_READS
+            self.window_bytes = 0
+        self.window_bytes += size_bytes
+        if self.window_bytes > WINDOW_BYTES_MAX:
+            raise NeedsRows("the documents are too large for a batch")
 
     def require_effect(self, effect: int, action: str) -> None:
         """Raise `invalid_effect` if `effect` exceeds the current limit."""

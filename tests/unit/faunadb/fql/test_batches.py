@@ -4,6 +4,7 @@ import json
 import random
 import re
 import sys
+import tracemalloc
 from collections import Counter
 from contextlib import closing, suppress
 from functools import partial
@@ -16,6 +17,7 @@ import pytest
 import faunadb
 from faunadb.fql.executor.batches import calls
 from faunadb.fql.planner import reading
+from faunadb.fql.runtime import state
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.node.query import metered_reader, sliced_reader
 from faunadb.node.query.metered_reader import MeteredReader
@@ -383,6 +385,44 @@ def test_hidden_document_is_null_in_a_batch(text: str) -> None:
     response = store.query(f"let ids = [1, 2, 3]\n{text}", "@doc/U/1", hints=False)
 
     assert [1, None, 3] == response["data"]
+
+
+@pytest.fixture(scope="module")
+def heavy() -> EngineStore:
+    """200 tickets of 50 kB, each with a comment."""
+    store = batch_data.empty_store()
+    store.data("""let x = "".padEnd(50000, "x")
+    Set.sequence(0, 200).forEach(n => C.create({t: T.create({i: 1, f: n, kind: 1, text: x})}))""")
+    return store
+
+
+@pytest.mark.sampled(3)
+@pytest.mark.parametrize("who", ["server", "@doc/U/5"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "T.byKind(1).count()",
+        'T.where(.text == "").count()',
+        "T.byKind(1).where(.f < 0).count()",
+        "T.byKind(1).where(.data.f < 0).count()",
+        "C.where(.t.f < 0).count()",
+        "C.all().sum(.t.f)",
+    ],
+)
+def test_batch_does_not_hold_many_large_documents(
+    heavy: EngineStore, text: str, who: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(row_blocks, "DECODED_BLOCK_BYTES_MAX", 250_000)
+    monkeypatch.setattr(state, "WINDOW_BYTES_MAX", 500_000)
+    assert 200 == assert_same_as_plain(heavy, text, who)[0].http_status
+    tracemalloc.start()
+    try:
+        evaluate(heavy, text, who)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert peak_bytes < 2_000_000
 
 
 def test_time_of_a_caller_does_not_get_the_author_of_an_equal_time() -> None:

@@ -35,7 +35,7 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         reason = ""
     finally:
         rt.is_batched = None
-    rt.reads = reads
+    rt.reads = rt.window_end = reads
     rt.own_reads = own_reads
     if rt.explained is not None:
         rt.explained = explained or {}

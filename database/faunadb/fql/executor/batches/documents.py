@@ -347,7 +347,9 @@ def readable(rt: Runtime, documents: Documents, scan: Scan, memo: Memo) -> list[
                 return found
     if is_looking_ahead:
         raise NeedsRows
-    return control.by_row(rt, rt.run_as, reader, _readable_by_row, rt, documents, scan.at)
+    pairs = zip(documents.values(), documents.versions(rt), strict=True)
+    decisions = (may_read(rt, doc, version, scan.at) for doc, version in pairs)
+    return control.by_row(rt, rt.run_as, reader, list, decisions)
 
 
 def _accepted_by_any(
@@ -377,8 +379,3 @@ def _accepted_by(rt: Runtime, code: LambdaCode, documents: Documents, memo: Memo
     return (
         results.values() if results.kinds() == {bool} else [one is True for one in results.values()]
     )
-
-
-def _readable_by_row(rt: Runtime, documents: Documents, at: int | None) -> list[bool]:
-    pairs = zip(documents.values(), documents.versions(rt), strict=True)
-    return [may_read(rt, doc, version, at) for doc, version in pairs]
