@@ -502,10 +502,14 @@ def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
     """
     if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
         return False
+    if is_batched := rt.is_batched:
+        rt.is_batched = None  # A repetition of the caller's read would reveal a hidden document.
     try:
         return as_predicate(rt, rt.call, Lambda(code, []), args) is True
     except QueryError:
         return False
+    finally:
+        rt.is_batched = is_batched
 
 
 def as_predicate(rt: Runtime, function: Callable[..., T], *args: Any) -> T:

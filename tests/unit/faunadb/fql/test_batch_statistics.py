@@ -106,3 +106,19 @@ def test_batch_may_hold_several_collections_and_times() -> None:
 
     assert [3, 3, None, None] == store.data(text % "C.all()", secret)
     assert [3, 3, 1, 2] == store.data(text % f"at ({past}) {{ T.all() }}", secret)
+
+
+@pytest.mark.parametrize("test", ["d.list.map(n => 1 / n) == []", "newId() == d.id"])
+def test_predicate_on_a_hidden_document_does_not_repeat_the_read(test: str) -> None:
+    store = batch_data.empty_store()
+    privilege = {"resource": "T", "actions": {"read": f"d => d.list == null || {test}"}}
+    store.data('Role.byName("odd")!.update({privileges: [privilege]})', privilege=privilege)
+    secret = store.data("T.create({id: 1})\nToken.create({document: U(5)}).secret")
+    text = "[1, 2, 3].map(n => [T(1).exists(), T(2).exists()])"
+    before, _ = evaluate(store, text, secret)
+    store.data("T.create({id: 2, list: [2, 1, 0]})")
+
+    after, _ = evaluate(store, text, secret)
+
+    assert before.data == after.data
+    assert before.stats == after.stats
