@@ -28,6 +28,7 @@ from faunadb.fql.runtime.state import (
     Id,
     Lambda,
     Module,
+    NeedsRows,
     Runtime,
     SetValue,
     UserFunction,
@@ -132,6 +133,8 @@ def _document(rt: Runtime, doc: Doc, *, nested: bool) -> str:
     try:
         fields = as_object(rt, doc, document)
     except QueryError as error:  # A failing computed field must not make logging fail.
+        if rt.is_batched:
+            raise NeedsRows from None  # The plain evaluator may meet another error first.
         return f"[error: {error.message}]"
     return debug(rt, fields, nested=True)
 

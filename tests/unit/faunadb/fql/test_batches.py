@@ -845,3 +845,12 @@ def test_subquery_that_needs_any_element_fails_on_the_first_one_by_id() -> None:
     text = '["a", "a", "a"].map(k => T.where(.k == k && .o.x + 0 == 1).nonEmpty())'
 
     assert "invalid_null_access" == store.error(text)
+
+
+def test_text_of_a_document_shows_the_first_error_of_a_computed_field() -> None:
+    store = EngineStore()
+    body = "d => [1, 0].toSet().where(n => 1 / n > 0).map(n => abort(n)).toArray()"
+    store.data('Collection.create({name: "T", computed_fields: {c: {body: body}}})', body=body)
+    store.data("T.create({}).id")
+
+    assert b"abort" in assert_same_as_plain(store, 'T.all().map(d => "#{d}")')[0].data
