@@ -854,3 +854,16 @@ def test_text_of_a_document_shows_the_first_error_of_a_computed_field() -> None:
     store.data("T.create({}).id")
 
     assert b"abort" in assert_same_as_plain(store, 'T.all().map(d => "#{d}")')[0].data
+
+
+def test_predicate_that_mixes_its_document_with_others_gets_the_covered_fields() -> None:
+    store = batch_data.empty_store()
+    predicate = "d => (if (d.i == 0) T.byKind(7).first()! else d).n != 2"
+    privilege = {"resource": "T", "actions": {"read": predicate}}
+    store.data('Role.byName("odd")!.update({privileges: [privilege]})', privilege=privilege)
+    store.data("""T.create({kind: 7, n: 0})
+    [0, 1, 2, 3, 4].forEach(n => T.create({org: "a", i: n, n: n}))""")
+
+    text = 'T.where(.org == "a").order(.n).map(.n).toArray()'
+
+    assert [0, 1, 3, 4] == store.data(text, "@doc/U/5", hints=False)

@@ -102,7 +102,7 @@ class Documents(Column):
     def for_predicate(self, rt: Runtime) -> "Documents":
         """Return the arguments of a read predicate, which no context has chosen."""
         docs = [
-            Doc(doc.coll, doc.id, scan=doc.scan, version=version, epoch=rt.epoch)
+            Doc(doc.coll, doc.id, scan=doc.scan, values=doc.values, version=version, epoch=rt.epoch)
             for doc, version in zip(self._values, self.versions(rt), strict=True)
         ]
         return Documents(docs, self.scans)
