@@ -42,3 +42,11 @@ def test_caller_with_a_role_gets_no_entry_by_row(store: EngineStore, body: str) 
     secret = store.data(f"Token.create({{ document: U({user}) }}).secret")
 
     assert reasons_of(store, body, secret) == []
+
+
+@pytest.mark.parametrize("earlier", ["null", "C.all().count()"])
+def test_plans_leave_out_the_attempt_in_batches(store: EngineStore, earlier: str) -> None:
+    response = store.query(f"{earlier}\nT.all().map(d => log(d.n))", commit=False, explain=True)
+
+    (scan,) = [plan for plan in response["stats"]["plans"] if plan.get("collection") == "T"]
+    assert (scan["times"], scan["documents"]) == (1, 5)

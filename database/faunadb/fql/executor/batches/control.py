@@ -25,7 +25,8 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         return read(*args)
     reads = rt.reads
     own_reads = rt.own_reads
-    explained = rt.explained and {key: copy(access) for key, access in rt.explained.items()}
+    if (explained := rt.explained) is not None:
+        explained = {key: copy(access) for key, access in explained.items()}
     rt.is_batched = True
     try:
         return read(*args)
@@ -37,8 +38,7 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         rt.is_batched = None
     rt.reads = rt.window_end = reads
     rt.own_reads = own_reads
-    if rt.explained is not None:
-        rt.explained = explained or {}
+    rt.explained = explained
     if reason:
         rt.report_rows(reason)
     return by_row(rt, read, *args)
