@@ -637,6 +637,14 @@ def test_calls_for_each_entry_on_the_event_loop(
     assert (many - few) / 140 <= calls_max
 
 
+def test_search_that_follows_references_costs_what_it_costs_by_row(large: EngineStore) -> None:
+    text = "I.all({to: 300}).firstWhere(.by?.n == 9)"
+    with plain_evaluator():
+        expected = count_python_calls(large, text)
+
+    assert count_python_calls(large, text) < 1.3 * expected
+
+
 def test_subqueries_with_many_entries_stay_on_the_event_loop(large: EngineStore) -> None:
     text = "Array.sequence(0, 20).map(n => I.byK(n % 2).take(60).sum(.k)).length"
     assert 200 == evaluate_on_loop(large, text)[0].http_status

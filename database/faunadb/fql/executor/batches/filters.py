@@ -18,10 +18,12 @@ from faunadb.fql.executor.batches.documents import Documents, Joined, readable
 from faunadb.fql.executor.batches.operators import ALL, Batch, Demand, Operator, open_set, reported
 from faunadb.fql.executor.scans import Scan
 from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.runtime.calls import set_predicate_holds
 from faunadb.fql.runtime.state import OBSERVATION, NeedsRows, Runtime, SetValue
 
 LOOK_AHEAD_FROM_ROWS = 2  # A filter looks ahead if it expects to reject at least this many rows.
 LOOK_AHEAD_STEPS_MAX = 256  # For each row, on average. It limits the work that may be wasted.
+SEARCHED_ROWS_MAX = 32  # They are decoded before they are charged for.
 T = TypeVar("T")
 
 
@@ -47,6 +49,10 @@ class Filter(Operator):
         """Return whether to keep each row."""
         raise NotImplementedError
 
+    def search(self, rt: Runtime, count: int) -> list[bool]:  # noqa: ARG002
+        """Test at most `count` unread rows, up to the first that passes. The test may read."""
+        return []
+
     def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:
         """Account for rows of the source that have been read."""
 
@@ -63,8 +69,10 @@ class Filter(Operator):
         count = wanted if rt.is_batched else 1
         if self._rejected and not self._ahead and wanted < control.BATCH_ROWS and rt.is_batched:
             expected = wanted * (self.row_count + 1) // (self.row_count - self._rejected + 1)
-            if expected >= wanted + LOOK_AHEAD_FROM_ROWS:
-                self._look_ahead(rt, expected)
+            is_selective = expected >= wanted + LOOK_AHEAD_FROM_ROWS
+            if is_selective and not self._look_ahead(rt, expected) and wanted == 1:
+                count_max = min(expected, SEARCHED_ROWS_MAX, self.rows_max - self.row_count)
+                self._ahead = self.search(rt, count_max)
         if ahead := self._ahead:
             last = next(islice(compress(range(len(ahead)), ahead), wanted - 1, None), None)
             count = self._count_ahead(wanted) if last is None else last + 1
@@ -159,6 +167,18 @@ class Where(Filter):
         reads = rt.own_reads
         found = accepted(rt, predicate, column, self._at, self.memo, rows_min=rows_min)
         self._has_read |= rt.own_reads > reads and column.size >= rows_min and not rt.exact_stats
+        return found
+
+    def search(self, rt: Runtime, count: int) -> list[bool]:
+        column = None if self._has_read else self.source.peek(rt, count)
+        values = column.values()[::-1] if column else []
+        del column  # It would keep every decoded document.
+        found: list[bool] = []
+        try:
+            while values and not (found and found[-1]):
+                found.append(set_predicate_holds(rt, self._function, values.pop(), self._at))
+        except QueryError:
+            raise NeedsRows from None  # The row that has failed is not in the read set yet.
         return found
 
     def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
