@@ -98,6 +98,7 @@ from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows
 from faunadb.model.schema import USER_COLLECTION_MIN, Bound, IndexDefinition
 
 LOOKUP_STEPS = 5  # Opening one of the index lookups of a plan.
+SPARSE_ROWS = 24  # A filter by row that rejects this many consecutive rows continues in batches.
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -409,27 +410,62 @@ class WhereSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         planned = rt.planner.filtered(rt, self)
-        return self._matches(rt, after) if planned is self else planned.elements(rt, after)
+        if planned is not self:
+            return planned.elements(rt, after)
+        scan = self.source
+        may_batch = (
+            type(scan) is AllSet
+            and not (rt.is_batched is False or rt.in_predicate or self._is_written(rt))
+            and is_unrestricted(rt, rt.context_for(scan.author), scan.coll, read_time(rt, scan.at))
+        )
+        return self._matches(rt, after, may_batch=may_batch)
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
         planned = rt.planner.filtered(rt, self)
-        return batched(rt, self._first_match, rt) if planned is self else planned.first_element(rt)
+        if planned is not self:
+            return planned.first_element(rt)
+        if self._is_written(rt):
+            return next(self._matches(rt, None, may_batch=False), None)
+        return batched(rt, self._first_match, rt)
+
+    def _is_written(self, rt: Runtime) -> bool:
+        """Return whether the query has written to the source, in which no filter can look ahead."""
+        return ("documents", getattr(self.source, "coll", 0)) in rt.changed
 
     def _first_match(self, rt: Runtime) -> tuple[Any, Any] | None:
         batch = self.matches(rt, None, Demand.SOME).next(rt, 1)
         return None if batch is None else (*batch.column.values(), batch.position(0))
 
-    def _matches(self, rt: Runtime, after: Any) -> Elements:
+    def _matches(self, rt: Runtime, after: Any, *, may_batch: bool) -> Elements:
         function = self.function
         at = self.at
+        rejected = 0
         for element in self.source.elements(rt, after):
             found = call_set_callback(rt, function, (element[0],), at)
             if found is True:
+                rejected = 0
                 yield element
             elif found is not False and found is not None:
                 raise add_callback_frame(type_mismatch("Boolean", type_name(found)), function)
             elif rt.hints is not None:
                 rt.hints.on_rejection(function)
+            elif may_batch and (rejected := rejected + 1) == SPARSE_ROWS:
+                break
+        else:
+            return
+        yield from self._sparse_matches(rt, element[1])
+
+    def _sparse_matches(self, rt: Runtime, after: Any) -> Elements:
+        """Find each match in batches, and continue by row if that fails or many rows match."""
+        matches = batched(rt, self.matches, rt, after, Demand.SOME)
+        count = 0
+        while batch := batched(rt, lambda: bool(rt.is_batched) and matches.next(rt, 1)):
+            after = batch.position(0)
+            yield batch.column.values()[0], after
+            if (count := count + 1) > SPARSE_ROWS + matches.row_count // SPARSE_ROWS:
+                break
+        if batch is not None:
+            yield from self._matches(rt, after, may_batch=False)
 
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
         planned = rt.planner.filtered(rt, self)

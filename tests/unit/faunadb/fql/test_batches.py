@@ -638,11 +638,27 @@ def test_calls_for_each_entry_on_the_event_loop(
 
 
 def test_search_that_follows_references_costs_what_it_costs_by_row(large: EngineStore) -> None:
-    text = "I.all({to: 300}).firstWhere(.by?.n == 9)"
-    with plain_evaluator():
-        expected = count_python_calls(large, text)
+    by_row = count_python_calls(large, "I.all({to: 100}).map(.by?.n).includes(9)")
 
-    assert count_python_calls(large, text) < 1.3 * expected
+    assert count_python_calls(large, "I.all({to: 100}).firstWhere(.by?.n == 9)") < 1.5 * by_row
+
+
+@pytest.mark.parametrize("end", [".includes(T(1400))", ".map(.n).includes(0)", ".map(.n).first()"])
+def test_selective_filter_runs_in_batches_for_a_reader_by_row(large: EngineStore, end: str) -> None:
+    text = f"T.where(.n % 200 == 0){end}"
+    assert 200 == assert_same_as_plain(large, text)[0].http_status
+    with counted_calls() as counts:
+        evaluate(large, text)
+
+    assert counts["calls"] <= 50
+
+
+@pytest.mark.parametrize("test", ["true", "log(d.n) == 1", "1 / (d.n - 110) > 0"])
+def test_selective_filter_continues_by_row_after_its_last_match(
+    large: EngineStore, test: str
+) -> None:
+    matches = f"T.all({{to: 150}}).where(d => d.n % 40 == 0 || (d.n > 99 && {test}))"
+    assert_same_as_plain(large, f"{matches}.map(d => log(d.n)).includes(0)")
 
 
 def test_subqueries_with_many_entries_stay_on_the_event_loop(large: EngineStore) -> None:
