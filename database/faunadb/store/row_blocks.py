@@ -30,6 +30,7 @@ from faunadb.store.keyspace.blocks import (
     live_block,
     newest_blocks,
     prefix_of,
+    suffix_of,
     tag_of,
     take_block,
 )
@@ -50,7 +51,6 @@ ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an
 _pack_id, unpack_id = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
 _id_of = itemgetter(slice(ID_OFFSET, -keys.SUFFIX_BYTES))
 _plain_payload = itemgetter(slice(PAYLOAD_OFFSETS[LIVE], None))
-_suffix_of = itemgetter(slice(-keys.SUFFIX_BYTES, None))
 _unpack_document = struct.Struct(f">{keys.SCOPE_HEAD_BYTES}xIQ").unpack_from  # Collection and ID.
 _data_of = attrgetter("data")
 Column = list[Value]
@@ -131,7 +131,7 @@ def migrated_before_us(coll: CollectionDefinition | None) -> int:
 
 def _times(block: Block) -> list[int]:
     """Return the timestamp of each version. That of a buffered write is `keys.TS_MAX`."""
-    return list(map(keys.TS_MAX.__sub__, map(int.from_bytes, map(_suffix_of, block.keys))))
+    return list(map(keys.TS_MAX.__sub__, map(int.from_bytes, map(suffix_of, block.keys))))
 
 
 def block_payloads(block: TaggedBlock) -> list[bytes]:

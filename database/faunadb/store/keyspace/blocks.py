@@ -19,7 +19,7 @@ BLOCK_PAIRS_MAX = 512
 BLOCK_BYTES_MAX = 256 * 1024  # The last value of a block may exceed it.
 _PAIR_BYTES = 128  # A block has at most one pair for this many of its bytes.
 key_of, tag_of = itemgetter(0), itemgetter(0)
-prefix_of, _suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
+prefix_of, suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
 
 
 class Block(msgspec.Struct, frozen=True, gc=False):
@@ -102,8 +102,8 @@ def newest_blocks(
             has_long_history = (
                 len(prefixes) > SKIPS_BEFORE_SEEK and last == prefixes[-SKIPS_BEFORE_SEEK]
             )
-            if min(map(_suffix_of, block.keys)) < first:
-                is_old_enough = list(map(first.__le__, map(_suffix_of, block.keys)))
+            if min(map(suffix_of, block.keys)) < first:
+                is_old_enough = list(map(first.__le__, map(suffix_of, block.keys)))
                 newest = block.selected(is_old_enough)
                 prefixes = list(compress(prefixes, is_old_enough))
             if any(map(eq, prefixes, previous := [done, *prefixes])):

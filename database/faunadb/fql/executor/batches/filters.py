@@ -8,12 +8,12 @@ its function for them without the right to read anything else.
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from itertools import accumulate, compress, islice
-from typing import Any, TypeVar
+from typing import Any
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.calls import Memo, accepted
-from faunadb.fql.executor.batches.columns import Column, Repeated, places_of
+from faunadb.fql.executor.batches.columns import Column, Places, Repeated, places_of
 from faunadb.fql.executor.batches.documents import Documents, Joined, readable
 from faunadb.fql.executor.batches.operators import ALL, Batch, Demand, Operator, open_set, reported
 from faunadb.fql.executor.scans import Scan
@@ -24,7 +24,6 @@ from faunadb.fql.runtime.state import OBSERVATION, NeedsRows, Runtime, SetValue
 LOOK_AHEAD_FROM_ROWS = 2  # A filter looks ahead if it expects to reject at least this many rows.
 LOOK_AHEAD_STEPS_MAX = 256  # For each row, on average. It limits the work that may be wasted.
 SEARCHED_ROWS_MAX = 32  # They are decoded before they are charged for.
-T = TypeVar("T")
 
 
 class Filter(Operator):
@@ -87,8 +86,7 @@ class Filter(Operator):
         self.on_read(rt, len(places), column.size - len(places))
         if len(places) == column.size:
             return batch
-        kept = column.take(places) if places else Column([])
-        return Batch(kept, lambda place: position(places[place]))
+        return _part_of(batch, places) if places else Batch(Column([]), position)
 
     def _count_ahead(self, wanted: int) -> int:
         """Return how many rows to read if fewer than `wanted` of those ahead have passed.
@@ -122,16 +120,16 @@ class Filter(Operator):
             return False
         if (column := self.source.peek(rt, min(count, control.BATCH_ROWS))) is None:
             return False
-        self._ahead = list(_without_reads(rt, self.test, column) or ())
+        self._ahead = list(_without_reads(rt, self.test, column))
         if not self._ahead:
             self._pause_until = 2 * (self.row_count + column.size)
         return bool(self._ahead)
 
 
 def _without_reads(
-    rt: Runtime, evaluate: Callable[[Runtime, Column], T], column: Column
-) -> T | None:
-    """Evaluate rows that have not been read. Return None if that reads, fails or is expensive."""
+    rt: Runtime, evaluate: Callable[[Runtime, Column], list[Any]], column: Column
+) -> list[Any]:
+    """Evaluate rows that have not been read. Return [] if that reads, fails or is expensive."""
     saved = rt.steps_left, rt.refill, rt.effect_limit
     allowed = rt.steps_left = min(rt.steps_left, column.size * LOOK_AHEAD_STEPS_MAX)
     rt.checkpoint = 0
@@ -140,7 +138,7 @@ def _without_reads(
     try:
         found = evaluate(rt, column)
     except (NeedsRows, QueryError, OverBudget, Malformed):
-        found = None
+        found = []
     finally:
         used = allowed - max(0, rt.steps_left)
         rt.steps_left, rt.refill, rt.effect_limit = saved
@@ -256,7 +254,7 @@ def open_for_function(rt: Runtime, source: SetValue, after: Any, demand: Demand)
     return Regrouped(found) if rt.is_batched and not rt.exact_stats else found
 
 
-def _part_of(batch: Batch, places: range) -> Batch:
+def _part_of(batch: Batch, places: Places) -> Batch:
     column, position = batch
     return Batch(column.take(places), lambda place: position(places[place]))
 

@@ -148,10 +148,7 @@ class Statements:
         """
         if rt.effect_limit < READ or rt.redefined or (rt.hints is not None and not rt.exact_stats):
             return self._refuse("role")
-        filters: tuple[WhereSet, ...] = ()
-        while type(source) is WhereSet and len(filters) < FILTERS_MAX:
-            filters = source, *filters
-            source = source.source
+        source, filters = _split_filters(source)
         if type(source) is not AllSet and type(source) is not IndexSet:
             return self._refuse("method")
         if isinstance(goal, tuple) and type(source) is IndexSet:
@@ -201,11 +198,8 @@ class Statements:
         statement = self._last
 
         def arguments_of(source: Any) -> list[Any] | None:
-            filters: tuple[WhereSet, ...] = ()
-            while type(source) is WhereSet:
-                filters = source, *filters
-                source = source.source
-            return _arguments(rt, statement, filters, source.coll)
+            base, filters = _split_filters(source)
+            return _arguments(rt, statement, filters, base.coll)
 
         rest = map(arguments_of, sets[1:]) if statement.operands else [[]] * (len(sets) - 1)
         return first, [first.arguments, *as_filter(rt, first.reader, first.at, list, rest)]
@@ -213,6 +207,15 @@ class Statements:
     def _refuse(self, cause: Unprepared) -> Binding | None:
         self.cause = cause
         return None
+
+
+def _split_filters(source: Any) -> tuple[Any, tuple[WhereSet, ...]]:
+    """Return the set below the last `FILTERS_MAX` filters, and those from the inside out."""
+    filters: tuple[WhereSet, ...] = ()
+    while type(source) is WhereSet and len(filters) < FILTERS_MAX:
+        filters = source, *filters
+        source = source.source
+    return source, filters
 
 
 def _statement(
