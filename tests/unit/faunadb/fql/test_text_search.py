@@ -521,7 +521,7 @@ def test_staged_index_is_built_in_the_background_and_follows_writes(
     monkeypatch.setattr(index_backfill, "STEP_ENTRIES_MAX", 900)
     store = RealStore()
     store.schema("update", "collection T {}")
-    store.data("Set.sequence(0, 600).forEach(n => T.create({ id: n, title: 'old cats #{n}' }))")
+    store.data('Set.sequence(0, 600).forEach(n => T.create({ id: n, title: "old cats #{n}" }))')
     store.schema("update", SCHEMA, staged=True)
     store.data("T(1)!.update({ title: 'new dog' }); T(2)!.delete(); null")
     assert store.build() > 1
