@@ -7,12 +7,19 @@ The record of an unfinished load has a TTL, so a load whose client never returns
 safety rule 49 in `docs/internals/safety.md`.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
 from faunadb.model.loads import LOAD_IDLE_US_MAX, Build, Load
-from faunadb.model.schema import DATABASES, ROOT, Document, SystemCollection, audience_id
+from faunadb.model.schema import (
+    DATABASES,
+    ROOT,
+    STAGED_ID_BITS,
+    Document,
+    SystemCollection,
+    audience_id,
+)
 from faunadb.model.values import Fields, Time
 from faunadb.store.catalog.databases import allocate_database_number, load_of, record_ancestors
 from faunadb.store.catalog.index_builds import BuildPosition, SearchPosition, save_build_position
@@ -79,10 +86,16 @@ class LoadWriter:
         self._buffer.write(compute_entries(context, DATABASES.indexes[0], document).items())
 
     def set_provider_audience(self, number: int, audience: str) -> None:
-        """Update the `audience` that the access providers of a loaded database show."""
-        for prefix, fields in list(self._providers(number)):
+        """Update the `audience` that the active and staged access providers of a database show."""
+        providers = SystemCollection.ACCESS_PROVIDER
+        for prefix, fields in self._documents(keys.collection_prefix(number, providers)):
             if fields.get("audience") != audience:
                 self._put(prefix, {**fields, "audience": audience})
+        sources = SystemCollection.SCHEMA_SOURCE
+        first_staged = keys.document_prefix(number, sources, providers << STAGED_ID_BITS)
+        for prefix, fields in self._documents(first_staged[: -STAGED_ID_BITS // 8]):
+            if isinstance(staged := fields.get("definition"), dict):
+                self._put(prefix, {**fields, "definition": {**staged, "audience": audience}})
 
     def set_heirs(self, audience: str, numbers: Sequence[int]) -> None:
         """Record the databases that have inherited an audience, newest first."""
@@ -95,10 +108,9 @@ class LoadWriter:
         position = BuildPosition(build.place, build.documents, search)
         save_build_position(self._buffer, build.index, position, number)
 
-    def _providers(self, number: int) -> Iterator[tuple[bytes, Fields]]:
-        start = keys.collection_prefix(number, SystemCollection.ACCESS_PROVIDER)
-        for found in self._buffer.live(start, keys.successor(start)):
-            yield found.prefix, mvcc.decode_fields(found.raw, found.ts)
+    def _documents(self, head: bytes) -> list[tuple[bytes, Fields]]:
+        versions = self._buffer.live(head, keys.successor(head))
+        return [(each.prefix, mvcc.decode_fields(each.raw, each.ts)) for each in versions]
 
     def _put(self, prefix: bytes, fields: Fields, ttl: Time | None = None) -> None:
         self._buffer.write([(prefix, Entry(mvcc.encode_version(fields, ttl), None))])

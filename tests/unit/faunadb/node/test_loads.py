@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from faunadb.errors import QuotaExceeded, TooManyPending
 from faunadb.fql.auth.access_providers import jwt_secret_claim
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.loads import Abandon, Begin, LoadRefused, Part, Publish, Status
 from faunadb.model.schema import SystemCollection
-from faunadb.node.requests import Caller, FeedRequest, Query
+from faunadb.node.requests import Caller, FeedRequest, Query, SchemaCall
 from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.keyspace import keys
 from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
@@ -244,6 +245,18 @@ def test_descendant_cannot_be_too_deep(site: Site) -> None:
 
     assert "quota_exceeded" == backup.to(site, "team/shop", "a/" * 9 + "shop").refusal()
     assert "" == backup.to(site, "team/shop", "a/" * 8 + "shop").refusal()
+
+
+def test_descendants_count_against_the_limit_of_the_loaded_database(site: Site) -> None:
+    site.run("Database.create({ name: 'north' })", "team/shop/eu")
+    backup = site.backup()
+
+    refusals = [
+        backup.to(site, "team/shop", "copy", settings={"limits": {"databases": limit}}).refusal()
+        for limit in (1, 2)
+    ]
+
+    assert ["quota_exceeded", ""] == refusals
 
 
 def test_parts_are_admitted_like_writes(site: Site) -> None:
@@ -499,3 +512,18 @@ def test_moved_database_accepts_the_jwts_of_its_source(site: Site) -> None:
 
     assert audience == moved.audience
     assert [moved.first] == accepted_by(target, audience)
+
+
+@pytest.mark.parametrize("ending", ["commit", "abandon"])
+@pytest.mark.parametrize("name", ["id", "other"], ids=["changed", "deleted and created"])
+def test_staged_provider_shows_the_audience_of_the_copy(site: Site, name: str, ending: str) -> None:
+    text = f'access provider {name} {{\n issuer "new"\n jwks_uri "{JWKS}"\n }}'
+    push = SchemaRequest("update", (("main.fsl", text),), staged=True)
+    assert 200 == site.outcome(Query(SchemaCall(push), Caller(path=("team", "other")))).http_status
+
+    copy = site.backup().to(site, "team/other", "copy").run()
+
+    assert copy.audience == site.run(AUDIENCE, "copy")
+    end = Query(SchemaCall(SchemaRequest(ending)), Caller(path=("copy",)))
+    assert 200 == site.outcome(end).http_status
+    assert copy.audience == site.run(AUDIENCE, "copy")

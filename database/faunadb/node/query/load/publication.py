@@ -177,6 +177,14 @@ class Publication:
                     f"the restore adds {len(databases)} databases, but an ancestor has {count} of "
                     f"its limit of {limit}; delete a database or raise limits.{DATABASE_COUNT}",
                 )
+        own = Document(DATABASES.id, 0, None, self._settings())
+        for _, limit in limits_on_path([own], DATABASE_COUNT):
+            if (count := len(databases) - 1) > limit:
+                raise LoadRefused(
+                    "quota_exceeded",
+                    f"the database has {count} descendants, but {self._plan.target.database} "
+                    f"would have a limit of {limit}; raise limits.{DATABASE_COUNT}",
+                )
 
     def _settings(self) -> Fields:
         base = self._sources[0] if self._replaced is None else self._replaced.data
