@@ -178,6 +178,47 @@ def test_deleted_collection_is_undone_in_place(source: Source) -> None:
     members.leader().wait_for_log("database.restore")
 
 
+def test_operation_id_cannot_be_used_for_another_point(source: Source) -> None:
+    members = source.members
+    times = [query(members, "", f'Database.create({{ name: "t{n}" }}).ts').data for n in range(3)]
+    source.archive()
+    options = "--from-database=t0", "--database=t0_copy", "--operation-id=reused"
+    source.restore(members, *options, f"--target-time={times[1]}")
+
+    for other in (
+        f"--move-at={times[2]}",
+        f"--target-time={times[0]}",
+        f"--target-time={times[2]}",
+        "--target-index=1",
+        "--backup-id=other",
+    ):
+        assert "operation_conflict" == source.restore(members, *options, other).get("reason"), other
+
+
+def test_references_in_the_definition_do_not_lead_into_another_parent(source: Source) -> None:
+    members = source.members
+    for parent in ("left", "right"):
+        query(members, "", f'Database.create({{ name: "{parent}" }})')
+        query(members, parent, 'Collection.create({ name: "Owner" })')
+        query(members, parent, "Owner.create({ id: 1 })")
+    query(members, "left", 'Database.create({ name: "a", data: { by: [Owner.byId(1)], n: 2 } })')
+    source.archive()
+    read = 'let data: Any = Database.byName("b")!.data\n[data.by[0].exists(), data.n]'
+
+    for parent, is_kept in (("left", True), ("right", False)):
+        result = source.restore(members, "--from-database=left/a", f"--database={parent}/b")
+
+        assert [is_kept, 2] == query(members, parent, read).data
+        assert is_kept != ("references" in str(result["warnings"]))
+
+
+@pytest.mark.parametrize("path", ["shop", "team/shpo"])
+def test_wrong_path_is_refused_with_similar_ones(source: Source, path: str) -> None:
+    detail = source.restore(source.members, f"--from-database={path}")["detail"]
+
+    assert f"the most similar paths are {SHOP}, " in detail
+
+
 def test_read_only_database_moves_to_another_cluster(source: Source) -> None:
     members = source.members
     with cluster(1) as target:

@@ -19,6 +19,7 @@ from faunadb.model.loads import (
     Step,
     add_to_checksum,
 )
+from faunadb.model.times import format_micros
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.pairs import before, pairs_bytes
 from faunadb.store.keyspace.ports import stored_bytes
@@ -65,8 +66,8 @@ def conflict(load: Load) -> LoadRefused:
     origin = load.origin
     return LoadRefused(
         "operation_conflict",
-        f"operation {load.operation} restores {origin.database} at log index {origin.index} as "
-        f"{load.database}; use another operation ID",
+        f"operation {load.operation} restores {origin.database} at log index {origin.index} "
+        f"({format_micros(origin.txn_ts)}) as {load.database}; use another operation ID",
     )
 
 

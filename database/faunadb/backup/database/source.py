@@ -7,16 +7,20 @@ Invariant: memory depends on the number of databases, but not on their size.
 """
 
 from collections.abc import Iterator
+from difflib import SequenceMatcher
+from heapq import nlargest
 from typing import Any
 
 from faunadb.disk.ports import BulkReader
 from faunadb.disk.space import volume_bytes_needed
 from faunadb.fql.auth.access_providers import audience_in
+from faunadb.fql.importing.values import DELETED_COLLECTION_ID
 from faunadb.model.codec import encode_value
 from faunadb.model.loads import LOADED_COLLECTIONS, Build, SourceDatabase
 from faunadb.model.schema import ROOT, SystemCollection
+from faunadb.model.values import Ref
 from faunadb.ports import WriteCost
-from faunadb.store.catalog.databases import child_databases
+from faunadb.store.catalog.databases import all_databases, child_databases
 from faunadb.store.catalog.index_builds import queued_builds
 from faunadb.store.horizon import INTERNAL
 from faunadb.store.keyspace import keys, mvcc
@@ -26,6 +30,7 @@ from faunadb.store.keyspace.pairs import blocks_before, without_prefixes
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 
 Fields = dict[str, Any]
+SIMILAR_PATHS_MAX = 3
 _OMITTED = sorted({INTERNAL, *SystemCollection} - LOADED_COLLECTIONS)
 
 
@@ -39,6 +44,28 @@ def find_database(reader: Reader, path: str) -> tuple[int, Fields] | None:
         if number == ROOT:
             return None
     return number, _definition(reader, parent, number)
+
+
+def similar_paths(reader: Reader, path: str) -> list[str]:
+    """Return the paths of the databases that a wrong path may have meant, the likeliest first."""
+
+    def likelihood(other: str) -> tuple[bool, float]:
+        return other.endswith(f"/{path}"), SequenceMatcher(None, other, path).ratio()
+
+    paths = (each[:-1] for _, each in all_databases(reader, keys.TS_MAX) if each)
+    return nlargest(SIMILAR_PATHS_MAX, paths, key=likelihood)
+
+
+def detach_references(value: Any) -> Any:
+    """Return `value` with references that name a deleted collection, and keep their IDs.
+
+    A reference has the number of its collection, which means another one in another database.
+    """
+    if type(value) is dict:
+        return {name: detach_references(item) for name, item in value.items()}
+    if type(value) is list:
+        return [detach_references(item) for item in value]
+    return Ref(DELETED_COLLECTION_ID, value.id) if type(value) is Ref else value
 
 
 class SourceTree:

@@ -13,6 +13,7 @@ import secrets
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from posixpath import dirname
 from typing import Any
 
 from faunadb.backup import replay, verify
@@ -21,7 +22,12 @@ from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.create import BackupContext, scratch_state
 from faunadb.backup.database.loader import conflict, load_steps
-from faunadb.backup.database.source import SourceTree, find_database
+from faunadb.backup.database.source import (
+    SourceTree,
+    detach_references,
+    find_database,
+    similar_paths,
+)
 from faunadb.backup.manifest import check_cluster_id
 from faunadb.backup.progress import LogEvent
 from faunadb.backup.restore import load_backup
@@ -59,6 +65,10 @@ Options = dict[str, Any]
 RETRY_PAUSE_S = 0.05
 RETRY_PAUSE_MAX_S = 2.0
 _OLD_LEADER = "the leader cannot restore a database; complete the upgrade of all members first"
+_DETACHED = (
+    "the references in `data` of the Database document belonged to the source's parent, and now "
+    "name a deleted collection; set them again"
+)
 
 
 class _Leader:
@@ -168,8 +178,7 @@ def _complete_options(options: Options) -> None:
 
 def _restore(context: BackupContext, options: Options, leader: _Leader) -> DatabaseRestoreResult:
     earlier = leader.send(Status(options["operation_id"]))
-    paths = options["from_database"], options["database"]
-    if earlier is not None and (earlier.origin.database, earlier.database) != paths:
+    if earlier is not None and not _is_repetition(earlier, options):
         raise conflict(earlier)
     if earlier is not None and earlier.is_published:
         return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
@@ -188,6 +197,21 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     if load is None:
         raise MemberFailed("the target cluster has been restored to a time before the operation")
     return DatabaseRestoreResult.of(load, dry_run=options["dry_run"], already_published=False)
+
+
+def _is_repetition(earlier: Load, options: Options) -> bool:
+    """Return whether the options can describe the paths and the point of an earlier attempt."""
+    origin = earlier.origin
+    requested: replay.Target = options["target"]
+    recorded = replay.Target.parse(origin.target)
+    # A time after the last transaction of the store is recorded as a log index.
+    may_be_index = recorded.index is not None and (requested.ts_us or 0) > origin.txn_ts
+    return (
+        (origin.database, earlier.database) == (options["from_database"], options["database"])
+        and options["backup_id"] in ("", origin.backup_id)
+        and (requested in (replay.Target(), recorded) or may_be_index)
+        and (options["move_at"] or 0) <= origin.txn_ts
+    )
 
 
 def _load(
@@ -269,16 +293,21 @@ def _plan(
     path = options["from_database"]
     record = describe(reader)
     number, fields = _checked_source(reader, options)
+    manifest = point.manifest
+    warnings = point.warnings
+    is_same_cluster = manifest.cluster_id == options["cluster_id"]
+    keeps_parent = is_same_cluster and dirname(path) == dirname(options["database"])
+    inherits_data = not options["replace"] and "data" not in options["settings"]
+    if inherits_data and not keeps_parent and (detached := detach_references(fields)) != fields:
+        fields = detached
+        warnings += (_DETACHED,)
     context.progress.stage("measure_database")
     tree = SourceTree(reader, number, fields)
     size_bytes, volume_bytes = tree.measure()
-    manifest = point.manifest
-    is_same_cluster = manifest.cluster_id == options["cluster_id"]
     keeps_audiences = options["keep_audiences"]
     takes_its_place = options["move_at"] or (is_same_cluster and options["database"] == path)
     if keeps_audiences is None and takes_its_place:
         keeps_audiences = True
-    warnings = point.warnings
     if keeps_audiences and not is_same_cluster and (issuers := tree.bound_issuers()):
         advice = "add the same `audiences` to an access provider of the target's root database"
         warnings += (f"the source's root database binds audiences of {issuers[0]}; {advice}",)
@@ -315,8 +344,13 @@ def _checked_source(reader: BulkReader, options: Options) -> tuple[int, dict[str
     when = format_micros(describe(reader).last_ts)
     source = find_database(reader, path)
     if source is None:
-        advice = "check the path, or choose a time at which it existed"
-        raise TargetUnreachable("no_database", f"the source has no {path} at {when}; {advice}")
+        similar = ", ".join(similar_paths(reader, path))
+        found_instead = f"the most similar paths are {similar}" if similar else "it has no children"
+        raise TargetUnreachable(
+            "no_database",
+            f"the source has no database {path} at {when}, and {found_instead}; give the whole "
+            "path from the root, or choose a time at which the database existed",
+        )
     for other, expected in options["expect_source"].items():
         found = find_database(reader, other)
         if (actual := part_like(found and found[1], expected)) != expected:
