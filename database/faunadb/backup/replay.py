@@ -66,6 +66,10 @@ BATCH_ENTRIES = 1000  # entries applied per write transaction
 # margin.
 CLOCK_LEAD_US_MAX = 61_000_000
 READ_POINT_BYTES_MAX = 64 * 1024
+LATER_TIME_ADVICE = (
+    "that time is not archived yet, so try again in 10 s, check that the archiver is running, or"
+    " give latest as the target time"
+)
 
 
 @dataclass(frozen=True)
@@ -286,7 +290,7 @@ def _check_reaches(
         "beyond_archive",
         f"{format_micros(ts_us)} is after the last archived transaction, which is at"
         f" {format_micros(last_ts)} (the archive ends at entry {covered_to})"
-        + _later_incarnation_hint(objects, manifest),
+        + (_later_incarnation_hint(objects, manifest) or f"; {LATER_TIME_ADVICE}"),
         is_transient=True,
     )
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from faunadb.backup.archive_format import TargetUnreachable, describe_refused
 from faunadb.backup.catalog import Backup, Catalog, Timeline, began_us
 from faunadb.backup.manifest import LOG, Manifest
-from faunadb.backup.replay import Target
+from faunadb.backup.replay import LATER_TIME_ADVICE, Target
 from faunadb.model.times import format_micros
 
 # Transaction times run ahead of the clock for a while after a restore. A timeline counts as
@@ -131,8 +131,15 @@ def _nothing_found(catalog: Catalog, query: RestoreQuery) -> str:
         wanted += f" in incarnation {query.incarnation}"
     names = sorted({_label(each) for each in catalog.timelines if each.backups})
     unusable = [f"{each.backup_id} ({each.problem})" for each in catalog.unusable]
+    backups = [
+        each
+        for timeline in catalog.timelines
+        if query.backup_id and has_name(timeline, query.cluster)
+        for each in timeline.backups
+    ]
     facts = (
         ("it has backups of", names),
+        ("the usable backup IDs are", [each.manifest.backup_id for each in backups]),
         ("it has backups under the prefix", catalog.other_prefixes),
         ("unusable backups:", unusable),
     )
@@ -228,11 +235,9 @@ def _at_time(
         refusals = [each.refusal for one in timelines for each in one.backups if each.refusal]
         facts = [f"{format_micros(ts_us)} cannot be restored", _recoverable(timelines)]
         ends_us = [each.to_us for one in timelines for each in _candidates(one, query)]
-        raise TargetUnreachable(
-            "not_recoverable",
-            "; ".join(facts + refusals[-1:]),
-            is_transient=all(end_us < ts_us for end_us in ends_us),
-        )
+        is_later = all(end_us < ts_us for end_us in ends_us)
+        facts += refusals[-1:] or ([LATER_TIME_ADVICE] if is_later else [])
+        raise TargetUnreachable("not_recoverable", "; ".join(facts), is_transient=is_later)
     # A cluster that was restored from another starts with that one's last transaction.
     owners = [each for each in timelines if any(each is timeline for timeline, _ in reaching)]
     concurrent = [each for each in owners[1:] if began_us(each) < ts_us - OVERLAP_US_MAX]

@@ -652,7 +652,7 @@ def require_manifest(
 
 def _fail_without_backup(cluster_id: str, backup_id: str) -> NoReturn:
     why = f"the object store has no complete backup {backup_id} of cluster {cluster_id}"
-    fail(1, "no_backup", why, is_permanent=True)
+    fail(1, "no_backup", f"{why}; check both IDs with faunadb backup list", is_permanent=True)
 
 
 def run_command(

@@ -85,6 +85,17 @@ def test_time_outside_every_window_is_refused_with_the_windows(
     assert f"{format_micros(minute(2))} to {format_micros(minute(6))}" in refusal(objects, at)
 
 
+@pytest.mark.usefixtures("orders")
+def test_only_a_time_after_the_archive_is_worth_another_attempt(objects: ObjectStore) -> None:
+    assert [False, True] == ["try again" in refusal(objects, at) for at in (1.5, 6.5)]
+
+
+@pytest.mark.usefixtures("orders")
+def test_unknown_backup_is_refused_with_the_ids_of_its_cluster(objects: ObjectStore) -> None:
+    assert refusal(objects, backup_id="b3").endswith("the usable backup IDs are b2, b4")
+    assert "b2" not in refusal(objects, backup_id="b3", cluster="users")
+
+
 def test_gap_ends_a_window_until_the_next_backup(objects: ObjectStore, orders: History) -> None:
     orders.write(7, 8, 9).archive(9, 10)
 
