@@ -49,6 +49,24 @@ def test_export_continues_after_its_member_which_is_the_leader_is_killed(tmp_pat
     assert killed[0] < DOCUMENTS
 
 
+def test_disabled_descendant_is_omitted_only_for_a_key(tmp_path: Path) -> None:
+    with cluster(1) as members:
+        members.wait_for_feature_level()
+        leader = members.leader()
+        leader.query('Database.create({ name: "shop" })')
+        in_shop = {"authorization": f"Bearer {SECRET}:shop:admin"}
+        for mode in ("disabled", "read_only"):
+            leader.query(f'Database.create({{ name: "{mode}", mode: "{mode}" }})', headers=in_shop)
+        key = leader.query('Key.create({ role: "admin" }).secret').data
+
+        def export(folder: str, secret: str) -> str:
+            connection = "--endpoint", leader.address.endpoint, "--secret", secret
+            return run_program("export", str(tmp_path / folder), *connection).stdout
+
+        assert "were left out: shop/disabled." in export("by-key", key)
+        assert "the child database shop/disabled" in export("by-root", SECRET)
+
+
 def test_child_databases_are_copied_or_named_as_omitted(tmp_path: Path) -> None:
     with dev_server(tmp_path) as server:
         server.query('["shop", "copy"].forEach(name => Database.create({ name: name }))')

@@ -79,6 +79,8 @@ def run_export(
         signal.signal(signal.SIGTERM, previous)
         progress.close()
     _show_summary(destination, manifests)
+    if not no_children and any(each.omitted_databases for each in manifests.values()):
+        click.echo("Warning: Only the root secret can export the disabled databases.", err=True)
 
 
 def _contents(manifest: "Manifest") -> dict[str, Any]:
@@ -98,7 +100,11 @@ def _show_summary(destination: str, manifests: dict[str, "Manifest"]) -> None:
             f"documents: {sum(counts.values()):,}, credentials: {each['credentials']:,}."
         )
     top = contents[""]
-    omitted = manifests[""].omitted_databases
+    omitted = [
+        f"{path}/{name}".lstrip("/")
+        for path, manifest in manifests.items()
+        for name in manifest.omitted_databases
+    ]
     result = {
         "destination": destination,
         "snapshot_ts": top["snapshot_ts"],

@@ -1,12 +1,13 @@
 """The requests of an export. Each is a read that any member can answer."""
 
 from collections.abc import Iterator
+from http import HTTPStatus
 
 import httpx
 import msgspec
 
 from faunadb.api.endpoints.exports import AFTER_HEADER, PAGE_PATH, START_PATH
-from faunadb.cli.cluster_client import ClusterClient
+from faunadb.cli.cluster_client import ClusterClient, RequestRefused
 from faunadb.fql.wire.exports import (
     LAST_ID,
     ExportedChild,
@@ -14,10 +15,12 @@ from faunadb.fql.wire.exports import (
     ExportSnapshot,
     ExportStart,
 )
+from faunadb.model.limits import DISABLED
 
 _CHILDREN = """Database.all().toArray().map(each => {
   definition: each { name, typechecked, protected, priority, limits }
 })"""
+_MODE = "Database.byName(name)?.mode"
 
 
 class ExportSource(ClusterClient):
@@ -30,6 +33,17 @@ class ExportSource(ClusterClient):
         """
         request = msgspec.json.encode({"snapshot": snapshot})
         return self.post_json(START_PATH, request, ExportStart)
+
+    def start_child(self, child: ExportedChild) -> ExportStart | None:
+        """Return the start of a child, or None if it is disabled and the secret is a key."""
+        name = child.definition.name
+        try:
+            return self.child(name).start(child.snapshot)
+        except RequestRefused as error:
+            is_rejected = error.status == HTTPStatus.UNAUTHORIZED
+            if is_rejected and self.query(_MODE, {"name": name})["data"] == DISABLED:
+                return None
+            raise
 
     def children(self, start: ExportStart) -> tuple[ExportedChild, ...]:
         """Return the child databases of `start`, or the current ones if it has no such list."""

@@ -28,7 +28,6 @@ from faunadb.fql.wire.exports import (
     SINGLE_DATABASE_VERSION,
     DatabaseDefinition,
     ExportedCollection,
-    ExportSnapshot,
     ExportStart,
 )
 from faunadb.model.schema import CREDENTIALS
@@ -104,7 +103,7 @@ def write_export(
         )
     writer = _Writer(store, compress, with_children, on_progress)
     try:
-        writer.start(source, None, "", "")
+        writer.start(source, source.start(None), "", "")
         writer.write_collections()
         manifests = {each.path[:-1]: writer.write_manifest(each) for each in writer.databases}
     except BaseException:
@@ -126,11 +125,8 @@ class _Writer:
     on_progress: Callable[[str, int, bool], None]
     databases: list[_Database] = field(default_factory=list)
 
-    def start(
-        self, source: ExportSource, snapshot: ExportSnapshot | None, path: str, folder: str
-    ) -> None:
+    def start(self, source: ExportSource, start: ExportStart, path: str, folder: str) -> None:
         """Start the export of a database and its descendants, and write their schemas."""
-        start = source.start(snapshot)
         # This fails if another export has begun.
         self.store.put_new(folder + INCOMPLETE_FILE, _INCOMPLETE_TEXT)
         database = _Database(source, msgspec.structs.replace(start, schema_files={}), path, folder)
@@ -138,15 +134,15 @@ class _Writer:
         files = start.schema_files
         for name, text in zip(schema_paths(files), files.values(), strict=True):
             self._put(database, f"schema/{name}", text.encode())
-        children = source.children(start)
-        if not self.with_children:
-            database.omitted = [child.definition.name for child in children]
-            return
-        for number, child in enumerate(children, 1):
+        for number, child in enumerate(source.children(start), 1):
             name = child.definition.name
+            started = source.start_child(child) if self.with_children else None
+            if started is None:
+                database.omitted.append(name)
+                continue
             below = f"databases/{name[:DATABASE_CHARACTERS_MAX]}.{number}"
             database.children[below] = child.definition
-            self.start(source.child(name), child.snapshot, f"{path}{name}/", f"{folder}{below}/")
+            self.start(source.child(name), started, f"{path}{name}/", f"{folder}{below}/")
 
     def write_collections(self) -> None:
         """Write all credentials, whose history cannot be extended, and then the shortest first."""
