@@ -9,6 +9,7 @@ Invariants:
   then, the Secrets stay as they are, and another database with the name is not changed or deleted.
 - After a restore, the schema is changed only with consent, until it has matched the files.
 - The source of a completed move and the target of an unfinished one are never changed or deleted.
+  Neither is a database that a restore has replaced, until the cluster's owner renames it.
 - The database is deleted only when its FaunaDatabase is deleted with `deletionPolicy: Delete`, and
   no other FaunaDatabase declares it.
 - A deletion never runs under another role or incarnation. The finalizer is stamped with those of
@@ -66,7 +67,7 @@ Steps = Iterator[Action | Blocked]
 
 def plan(database: Database, observed: Observation, now: float) -> Plan:
     """Return the next actions for a FaunaDatabase, and what blocks it. `now` is in Unix seconds."""
-    if observed.contents is not None and (cause := _closed_by_move(database, observed.contents)):
+    if observed.contents is not None and (cause := _closed_by_restore(database, observed.contents)):
         observed = msgspec.structs.replace(
             observed, unavailable=cause, is_managed=False, address={}, contents=None
         )
@@ -88,8 +89,8 @@ def plan(database: Database, observed: Observation, now: float) -> Plan:
     )
 
 
-def _closed_by_move(database: Database, contents: Contents) -> Blocked | None:
-    """Return why a database must stay closed, as the other side of its move may accept writes."""
+def _closed_by_restore(database: Database, contents: Contents) -> Blocked | None:
+    """Return why a database must stay closed, as its counterpart may accept writes."""
     name = database.spec.name
     origin = contents.origin or Origin()
     if contents.departure is not None:
@@ -98,6 +99,12 @@ def _closed_by_move(database: Database, contents: Contents) -> Blocked | None:
             "disabled here; set spec.clusterRef.name to that cluster"
         )
         return Blocked(Reason.DATABASE_MOVED, message)
+    if name.endswith(f"_replaced_{contents.id}"):  # the name that the publication has generated
+        message = (
+            f"database {name} was replaced by a restore, and stays disabled; to use it again, ask "
+            "the cluster's owner to rename it"
+        )
+        return Blocked(Reason.DATABASE_REFUSED, message)
     is_unopened = origin.moved_at and origin.ts == contents.mode_change_time
     if is_unopened and database.database_id != contents.id:
         message = (

@@ -150,6 +150,15 @@ def test_other_side_of_a_move_stays_closed(found: Contents, known_id: str, reaso
     assert ("east", known_id, False, reason) == summary(plan(database, observed(found, "1"), 0))
 
 
+def test_replaced_database_stays_closed_until_it_is_renamed() -> None:
+    def actions(name: str) -> tuple[object, ...]:
+        database = Database("kept", "web", 1, replace(SPEC, name=name, keys=()))
+        return plan(database, Observation(contents=contents("a", mode="Disabled")), 0).actions
+
+    assert () == actions("shop_replaced_a")
+    assert (SetMode("ReadWrite"),) == actions("shop_replaced_monday")
+
+
 DECLARED = replace(SPEC, keys=(), schema=SchemaSpec(ConfigMapReference("files")))
 SETTLED = replace(MOVING, spec=DECLARED, cluster="east")
 CHANGED = SchemaDiff({"main.fsl": "function f() { 2 }"}, 7, "* Modifying function `f`")
