@@ -125,6 +125,16 @@ def backup_check_jobs(desired: Desired) -> list[str]:
     return [backup_check_job(desired, role_only=each) for each in (False, True)]
 
 
+def validation_job(restore: str) -> str:
+    """Return the name of the Job that checks that the backup of a FaunaRestore can be restored."""
+    return f"{restore}-validate"
+
+
+def load_job(restore: str) -> str:
+    """Return the name of the Job that loads and publishes the database of a FaunaRestore."""
+    return f"{restore}-load"
+
+
 def inspection_job(desired: Desired, pvc_uid: str) -> str:
     """Return the name of the Job that inspects a PVC for this FaunaCluster and no earlier one."""
     return f"{desired.name}-inspect-{digest([desired.uid, pvc_uid])[:8]}"

@@ -22,7 +22,7 @@ from fauna_plugin.waiting import follow_to_end, wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt, withdraw
 from faunadb.cli.output import output_option, show_result
 
-JOB_SUFFIXES = {RestorePhase.VALIDATING: "validate", RestorePhase.LOADING: "load"}
+JOBS = {RestorePhase.VALIDATING: names.validation_job, RestorePhase.LOADING: names.load_job}
 LOG_EVENT = re.compile(r"^\S+ (?:INFO|WARNING) +([ -~]*[!-~])", re.MULTILINE)  # without its time
 
 
@@ -150,8 +150,8 @@ def start_load(kubectl: Kubectl, name: str, *, may_replace: bool) -> Object:
 def load_progress(kubectl: Kubectl, resource: Object) -> str:
     """Describe a FaunaRestore, with the last event in the log of its Job."""
     parts = [output.progress(resource)]
-    if suffix := JOB_SUFFIXES.get(stored_status(resource, RestoreStatus).phase):
-        selector = f"{names.JOB_NAME}={resource['metadata']['name']}-{suffix}"
+    if job_of := JOBS.get(stored_status(resource, RestoreStatus).phase):
+        selector = f"{names.JOB_NAME}={job_of(resource['metadata']['name'])}"
         # The pod may not have started, and the user may not have permission to read its log.
         with suppress(Refused):
             log = kubectl.text("logs", "-l", selector, "-c", CONTAINER, "--tail=1")

@@ -133,7 +133,7 @@ def load(request: RestoreRequest, observed: Observation, rejection: str, now: fl
     if rejection:
         return fail(request, now, rejection)
     assert observed.target is not None, "a missing cluster is a rejection"
-    manifest = partial(job_manifest, request, observed, load_job_name(request), dry_run=False)
+    manifest = partial(job_manifest, request, observed, names.load_job(request.name), dry_run=False)
     return run_job(request, job, observed.target.desired, manifest, now)
 
 
@@ -173,11 +173,6 @@ def _describe(request: RestoreRequest, result: DatabaseRestoreResult, verb: str)
             "writes, its keys and its tokens"
         )
     return text
-
-
-def load_job_name(request: RestoreRequest) -> str:
-    """Return the name of the Job that loads and publishes the database."""
-    return f"{request.name}-load"
 
 
 def job_manifest(

@@ -5,10 +5,8 @@ import msgspec
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import read_referents, read_store
 from fauna_operator.controllers.job.observe import read_job
-from fauna_operator.controllers.restore.database import load_job_name
 from fauna_operator.controllers.restore.destination import ReadDestination
 from fauna_operator.controllers.restore.model import Observation, TargetCluster
-from fauna_operator.controllers.restore.plan import validation_job_name
 from fauna_operator.model import Desired, RestoreRequest, names
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.backups import Backup
@@ -56,7 +54,7 @@ async def observe(
             status.safety_backup_name if phase == RestorePhase.SAFETY_BACKUP else ""
         ),
         validation_job=await read_job(
-            kube, namespace, validation_job_name(request), request.cluster
+            kube, namespace, names.validation_job(request.name), request.cluster
         )
         if phase == RestorePhase.VALIDATING
         else None,
@@ -77,7 +75,7 @@ async def observe_database(
     namespace = request.namespace
     phase = request.status.phase
     if phase == RestorePhase.LOADING:
-        job = await read_job(kube, namespace, load_job_name(request), request.cluster)
+        job = await read_job(kube, namespace, names.load_job(request.name), request.cluster)
         observed = msgspec.structs.replace(observed, load_job=job)
         if job is not None and job.state != "Failed" and job.pvc_uid == request.uid:
             return observed

@@ -204,7 +204,7 @@ def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> Rest
     if source is not None and (spec.dry_run or replaces or _needs_selection(request, source)):
         return {
             "phase": RestorePhase.VALIDATING,
-            "message": f"Job {validation_job_name(request)} is validating the backup",
+            "message": f"Job {names.validation_job(request.name)} is validating the backup",
         }
     return _phase_after_validation(request)
 
@@ -338,13 +338,15 @@ def _validate(
 
 def _trial_job(request: RestoreRequest, observed: Observation, desired: Desired) -> Manifest:
     if request.database_path:
-        return database.job_manifest(request, observed, validation_job_name(request), dry_run=True)
+        return database.job_manifest(
+            request, observed, names.validation_job(request.name), dry_run=True
+        )
     source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
     # The Job for a standby ignores the backups that have the ID of the cluster to be seeded.
     source_id = "" if request.spec.source.standby else source.cluster_id
     job_spec = RestoreJobSpec(
-        name=validation_job_name(request),
+        name=names.validation_job(request.name),
         pvc_uid=request.uid,
         member_id=1,
         cluster_id=source_id or UNUSED_CLUSTER_ID,
@@ -466,11 +468,6 @@ def _await_consent(request: RestoreRequest, observed: Observation, now: float) -
         assert request.status.consent is not None, "it is stored together with the phase"
         return wait(request, now, consent_request(request.status.consent))
     return update_status(request, now, **_phase_after_validation(request))
-
-
-def validation_job_name(request: RestoreRequest) -> str:
-    """Return the name of the Job that checks that the backup can be restored."""
-    return f"{request.name}-validate"
 
 
 def _desired(request: RestoreRequest, observed: Observation, policy: OperatorPolicy) -> Desired:
