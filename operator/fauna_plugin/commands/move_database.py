@@ -224,7 +224,8 @@ class _Move:
             earlier = kubectl.get(RESTORE, name)
         except NotFound:
             earlier = None
-        if earlier and (output.has_failed(earlier) or (dry_run and output.has_ended(earlier))):
+        # The copy may have been deleted since. If it exists, a new restore completes at once.
+        if earlier and output.has_ended(earlier):
             kubectl.text("delete", RESTORE, name)
             earlier = None
         if earlier is None:

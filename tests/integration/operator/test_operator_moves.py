@@ -214,6 +214,33 @@ def test_copy_of_an_abandoned_move_is_never_adopted(world: TwoClusters) -> None:
     shop.assert_moved()
 
 
+def test_repeated_command_loads_a_deleted_copy_again(world: TwoClusters) -> None:
+    shop = Shop(world)
+    shop.move("")
+    parent = f"{SECRET}:namespace_web:admin"
+    world.query(TARGET, "Database.all().forEach(.delete())", parent)
+
+    assert "has a complete, read-only copy" in shop.move("").output
+
+    assert 1 == world.query(TARGET, "Database.all().count()", parent).data
+    shop.change(**SWITCH)
+    shop.assert_moved()
+
+
+def test_tenant_cannot_reopen_a_replaced_database(world: TwoClusters) -> None:
+    shop = Shop(world)
+    kept = f"{shop.name}_replaced_{shop.status()['databaseID']}"
+    undo = f"-n {SOURCE} backup restore-database orders --from-database {shop.path}"
+    assert kept in world.plugin(f"{undo} --accept-data-loss").output
+
+    spec = {**shop.spec, "name": kept, "mode": "ReadWrite"}
+    world.kube.put("FaunaDatabase", "web", "kept", spec=spec)
+    world.settle()
+
+    assert 401 == world.query(SOURCE, "1", shop.first_key).status
+    assert "DatabaseRefused" == shop.reason("kept")
+
+
 def test_tenant_cannot_open_both_sides(world: TwoClusters) -> None:
     shop = Shop(world)
     shop.move("")

@@ -201,6 +201,10 @@ class _Kubectl(kubectl.Kubectl):
             case "patch", kind, name, *_, patch:
                 self._world.patch(KINDS[kind], namespace, name, json.loads(patch))
             case "delete", kind, name:
+                uid = store.objects[KINDS[kind], name]["metadata"]["uid"]
+                for key, each in list(store.objects.items()):  # as the garbage collector does
+                    if uid in [one["uid"] for one in each["metadata"].get("ownerReferences", ())]:
+                        store.remove(*key)
                 store.remove(KINDS[kind], name)
             case "logs", *_:
                 return "10:00:00 INFO    progress stage=load_database percent=40\n"
