@@ -891,3 +891,23 @@ def test_predicate_that_mixes_its_document_with_others_gets_the_covered_fields()
     text = 'T.where(.org == "a").order(.n).map(.n).toArray()'
 
     assert [0, 1, 3, 4] == store.data(text, "@doc/U/5", hints=False)
+
+
+@pytest.mark.parametrize("text", ["T.all()", "C.all().map(.t)", 'T.where(.org == "a").order(.n)'])
+@pytest.mark.parametrize("has_existed", [True, False])
+def test_predicate_never_judges_the_version_that_another_has_read(
+    text: str, has_existed: bool
+) -> None:
+    store = batch_data.empty_store()
+    before = batch_data.time_of(store)
+    store.data('[1, 2, 3, 4].forEach(n => C.create({t: T.create({id: n, org: "a", n: n, i: 1})}))')
+    past = f"d => at ({batch_data.time_of(store) if has_existed else before}) {{ d?.i }} == 7"
+    store.data("T(2)!.update({i: 0}).id")
+    for role, read in {"tenant": past, "owner": "d => plus(d.i, 0) == 1", "failing": past}.items():
+        update = """Role.byName(role)!.update({privileges: [
+            {resource: "C", actions: {read: true}}, {resource: "T", actions: {read: read}}]})"""
+        store.data(update, role=role, read=read)
+
+    found = store.data(f"{text}.map(d => d?.n).toArray()", "@doc/U/8", hints=False)
+
+    assert [1, 3, 4] == list(filter(None, found))

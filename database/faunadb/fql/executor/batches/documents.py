@@ -370,7 +370,8 @@ def _accepted_by_any(
 def _accepted_by(rt: Runtime, code: LambdaCode, documents: Documents, memo: Memo) -> list[bool]:
     """Apply one predicate. One that calls a function or reads a set shares its decisions."""
     is_costly = not rt.schema.names.keys().isdisjoint(code.columns.uses().names)
-    if is_costly and rt.predicates and rt.effect_limit >= READ:
+    # An earlier predicate may have read the same documents at another time.
+    if is_costly and rt.predicates and rt.effect_limit >= READ and documents.serves(rt):
         found = control.by_row(rt, rt.predicates.allows_each, rt, code, documents)
         if found is not None:
             return found
