@@ -264,6 +264,20 @@ class Malformed(Exception):
     """
 
 
+class DecoderOverflow(Malformed, RecursionError):
+    """A decoder has run out of stack.
+
+    Input that is decoded on a short stack is then malformed. A query may have used up the stack by
+    itself, so it handles this error like any other `RecursionError`.
+    """
+
+
+def decoding_error(subject: str, cause: Exception) -> Malformed:
+    """Return the error of a decoder that can run on the stack of a query."""
+    kind = DecoderOverflow if isinstance(cause, RecursionError) else Malformed
+    return kind(f"cannot decode {subject}: {cause}")
+
+
 def check_format(subject: str, found: int, supported: int) -> None:
     """Raise `UnsupportedFormat` unless the format version that was found is the supported one.
 

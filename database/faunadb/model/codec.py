@@ -28,7 +28,7 @@ from typing import Annotated, Any, cast, get_args
 
 import msgspec
 
-from faunadb.errors import Malformed
+from faunadb.errors import Malformed, decoding_error
 from faunadb.model.audit import Denial
 from faunadb.model.role import Role, Tenure
 from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, Value
@@ -91,7 +91,7 @@ def decode_value(data: bytes | memoryview) -> Value:
     try:
         value: Value = _value_decoder.decode(data)
     except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
-        raise Malformed(f"cannot decode value: {error}") from error
+        raise decoding_error("value", error) from error
     return value
 
 
@@ -111,7 +111,7 @@ def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]
         try:
             return as_tuple(decode(data))
         except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
-            raise Malformed(f"cannot decode fields: {error}") from error
+            raise decoding_error("fields", error) from error
 
     return decode_selected
 
@@ -125,7 +125,7 @@ def without_field(data: bytes, name: str) -> bytes:
     try:
         fields = _decode_raw_fields(data)
     except (msgspec.DecodeError, RecursionError, ValueError) as error:
-        raise Malformed(f"cannot decode fields: {error}") from error
+        raise decoding_error("fields", error) from error
     return data if fields.pop(name, None) is None else msgspec.msgpack.encode(fields)
 
 
@@ -147,7 +147,7 @@ def block_decoder(names: Sequence[str]) -> Callable[[list[bytes]], list[list[Val
         try:
             rows = decode(joined_array(objects))
         except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
-            raise Malformed(f"cannot decode fields: {error}") from error
+            raise decoding_error("fields", error) from error
         return [list(map(getter, rows)) for getter in getters]
 
     return decode_block

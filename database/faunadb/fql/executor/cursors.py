@@ -213,6 +213,8 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         decoded: Any = decode_value(body)
         version, token_kind, scope, incarnation, issuer, issued_us, *page = decoded
         snapshot, size, position, tree, held, *_ = page  # A later version may add elements.
+    except RecursionError:
+        raise  # The cursor is authentic, so the query has used up the stack.
     except (Malformed, ValueError, TypeError):
         raise invalid_cursor() from None
     if (version, token_kind, scope, incarnation) != (

@@ -24,7 +24,7 @@ from typing import TypeVar
 import msgspec
 import zstandard
 
-from faunadb.errors import Malformed, QueryError
+from faunadb.errors import Malformed
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.values import Fields, Time, Value, resolved
 from faunadb.store.keyspace.keys import AFTER, SUFFIX_BYTES, TS_MAX, after, suffix
@@ -190,21 +190,12 @@ def decode_payload(raw: bytes, ts: int | None, kind: type[_Payload]) -> _Payload
     """Decode an uncompressed live version, with `ts` for `TransactionTime` unless that is None.
 
     `kind` is `dict` for a document and `list` for an index entry. Raises `Malformed` if the version
-    is corrupt, and `stack_overflow` if decoding exhausts the stack.
+    is corrupt, and `DecoderOverflow` if decoding exhausts the stack.
     """
     offset = PAYLOAD_OFFSETS.get(raw[0]) if raw else None
     if offset is None:
         raise Malformed("not a live version")
-    try:
-        value = decode_value(raw[offset:])
-    except Malformed as error:
-        # The query has used up the stack. The data itself is valid.
-        if isinstance(error.__cause__, RecursionError):
-            raise QueryError(
-                "stack_overflow",
-                "The call stack is too deep to read a document. Use fewer nested calls.",
-            ) from error
-        raise
+    value = decode_value(raw[offset:])
     # A search for one byte is several times faster, and `find` is faster than `in` for three.
     if ts is not None and _EXTENSION in raw and raw.find(PLACEHOLDER) >= 0:
         value = resolved(value, Time.from_micros(ts))

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from faunadb.errors import Malformed, check_format
+from faunadb.errors import Malformed, check_format, decoding_error
 from faunadb.model.codec import FEATURE_LEVEL_BASE, Standby
 from faunadb.model.role import Role, Tenure
 from faunadb.store.keyspace.ids import WORKERS_MAX
@@ -144,7 +144,7 @@ def decode_metadata(raw: bytes) -> StateMetadata:
     try:
         return msgspec.msgpack.decode(raw[1:], type=StateMetadata)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"cannot decode state metadata: {error}") from error
+        raise decoding_error("state metadata", error) from error
 
 
 def metadata_pair(record: StateMetadata) -> tuple[bytes, bytes]:

@@ -487,8 +487,8 @@ def test_deep_recursion_moves_to_a_worker_after_pauses(world: World) -> None:
     assert 1 == len(world.leader.workers.jobs)
 
 
-@pytest.mark.parametrize("write", ["", "Total.create({})\n"], ids=["read", "write"])
-def test_query_can_reach_a_pause_with_any_part_of_its_stack_left(world: World, write: str) -> None:
+def at_every_depth(world: World, text: str, caller: Caller = SHOP) -> Iterator[Any]:
+    """Yield the results of a query with more and more stack left, until it needs no worker."""
     start = world.evaluations.start
 
     def frames_left() -> int:
@@ -506,19 +506,51 @@ def test_query_can_reach_a_pause_with_any_part_of_its_stack_left(world: World, w
 
         return start(call, stored, deep, *rest, **named)
 
-    text = f"{write}Item.all().reverse().map(.n).toArray()"
-    world.data(text)
-    world.evaluations.now_s = stepping_clock(1)
     for frames in range(25, 115):
         vars(world.evaluations)["start"] = partial(start_with, frames)
-        outcomes = world.leader.submit(query(text, caller=SHOP))
+        outcomes = world.leader.submit(query(text, caller=caller))
         world.cluster.pump()
         needs_worker = bool(world.leader.workers.jobs)
         run_workers(world.leader)
-
-        assert [5, 4, 3, 2, 1] == value(*outcomes)
+        yield value(*outcomes)
 
     assert not needs_worker
+
+
+@pytest.mark.parametrize("write", ["", "Total.create({})\n"], ids=["read", "write"])
+def test_query_can_reach_a_pause_with_any_part_of_its_stack_left(world: World, write: str) -> None:
+    text = f"{write}Item.all().reverse().map(.n).toArray()"
+    world.data(text)
+    world.evaluations.now_s = stepping_clock(1)
+
+    for found in at_every_depth(world, text):
+        assert [5, 4, 3, 2, 1] == found
+
+
+DECODING = {
+    "document": "Nested(1)!.x.length == 1",
+    "predicate": "Item.all().count() == 5",
+    "total": "Nested.create({k: Item(1)})\nNested.byK(Item(1)).count() > 0",
+    "cursor": "Set.paginate(CURSOR).data == [1]",
+}
+
+
+@pytest.mark.parametrize("kind", DECODING)
+def test_overflow_in_a_decoder_moves_the_query_to_a_worker(world: World, kind: str) -> None:
+    nested = "[" * 25 + "]" * 25
+    world.data("""Collection.create({name: "Nested",
+        indexes: {byK: {terms: [{field: "k"}], aggregates: [{kind: "count"}]}}})
+    Role.create({name: "reader", privileges: [
+        {resource: "Item", actions: {read: "item => Nested(1)!.x != null"}}]}).name""")
+    world.data(f"Nested.create({{id: 1, x: {nested}}}).id")
+    cursor = world.data(f"let x = {nested}\nItem.all().map(_ => x.length).paginate(1).after")
+    reader = Caller("", claim=decode_secret(world.data('Key.create({role: "reader"}).secret')))
+    caller = reader if kind == "predicate" else SHOP
+    text = DECODING[kind].replace("CURSOR", json.dumps(cursor))
+    world.evaluations.now_s = stepping_clock(0)
+    world.leader.data(text, caller=caller)
+
+    assert {True} == set(at_every_depth(world, text, caller))
 
 
 @pytest.mark.parametrize("event", ["install", "discard"])

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.errors import QueryError
+from faunadb.errors import DecoderOverflow, QueryError
 from faunadb.model.schema import Bound, Document, IndexDefinition
 from faunadb.model.values import TRANSACTION_TIME, Date, Fields, Ref, Time, Value
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
@@ -422,13 +422,13 @@ def test_nesting_depth_is_bounded() -> None:
 
 
 def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
-    """The query fails, and the stored bytes are never reported as malformed."""
+    """The error is a `RecursionError`, which no predicate takes for a denial."""
     deep: list[Value] = []
     for _ in range(240):
         deep = [deep]
     harness = StoreHarness()
     harness.run(put_document(collection(), 1, {"a": deep}))
-    codes = set[str]()
+    has_overflowed = False
 
     def read_below(levels: int) -> None:
         if levels:
@@ -440,12 +440,10 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
         view = harness.view()  # A view decodes the version only once.
         try:
             read_below(levels)
-        except QueryError as error:
-            codes.add(error.code)
-        except RecursionError:
-            break
+        except RecursionError as error:
+            has_overflowed |= isinstance(error, DecoderOverflow)
     # From Python 3.12 on, the decoder does not count towards the limit, so each read succeeds.
-    assert ({"stack_overflow"} if sys.version_info < (3, 12) else set()) == codes
+    assert (sys.version_info < (3, 12)) == has_overflowed
 
 
 def test_index_paths_traverse_objects_arrays_and_references() -> None:
