@@ -29,7 +29,10 @@ class Progress:
         self._bytes_s = mib_s * MIB
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run, name="progress", daemon=True)
-        self._stage, self._done, self._total, self._started_s = "", 0, 0, time.monotonic()
+        self._stage = "start"
+        self._done = 0
+        self._total = 0
+        self._started_s = time.monotonic()
 
     def __enter__(self) -> Self:
         self._thread.start()
