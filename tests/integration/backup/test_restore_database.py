@@ -191,8 +191,26 @@ def test_operation_id_cannot_be_used_for_another_point(source: Source) -> None:
         f"--target-time={times[2]}",
         "--target-index=1",
         "--backup-id=other",
+        f"--from-cluster-id={'a' * 32}",
+        "--from-incarnation=2",
     ):
         assert "operation_conflict" == source.restore(members, *options, other).get("reason"), other
+
+
+def test_operation_id_of_a_log_index_accepts_only_the_times_of_that_point(source: Source) -> None:
+    members = source.members
+    query(members, "", 'Database.create({ name: "early" })')
+    source.archive()
+    options = "--from-database=early", "--database=early_copy", "--operation-id=latest"
+    first = source.restore(members, *options)
+    later_us = query(members, "early", 'Collection.create({ name: "Late" })').body["txn_ts"]
+    source.archive()
+
+    def repeat(ts_us: int) -> dict[str, Any]:
+        return source.restore(members, *options, f"--target-time={format_micros(ts_us)}")
+
+    assert "operation_conflict" == repeat(later_us).get("reason")
+    assert first | {"already_published": True} == repeat(first["txn_ts"] + 1)
 
 
 def test_references_in_the_definition_do_not_lead_into_another_parent(source: Source) -> None:

@@ -66,7 +66,8 @@ def conflict(load: Load) -> LoadRefused:
     origin = load.origin
     return LoadRefused(
         "operation_conflict",
-        f"operation {load.operation} restores {origin.database} at log index {origin.index} "
+        f"operation {load.operation} restores {origin.database} of cluster "
+        f"{origin.cluster or origin.cluster_id} at log index {origin.index} "
         f"({format_micros(origin.txn_ts)}) as {load.database}; use another operation ID",
     )
 

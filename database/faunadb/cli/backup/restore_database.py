@@ -31,7 +31,7 @@ from faunadb.backup.database.source import (
 from faunadb.backup.manifest import check_cluster_id
 from faunadb.backup.progress import LogEvent
 from faunadb.backup.restore import load_backup
-from faunadb.backup.restore_point import RestorePoint, select
+from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.run import (
     parse_target,
@@ -178,7 +178,7 @@ def _complete_options(options: Options) -> None:
 
 def _restore(context: BackupContext, options: Options, leader: _Leader) -> DatabaseRestoreResult:
     earlier = leader.send(Status(options["operation_id"]))
-    if earlier is not None and not _is_repetition(earlier, options):
+    if earlier is not None and not _is_repetition(context, earlier, options):
         raise conflict(earlier)
     if earlier is not None and earlier.is_published:
         return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
@@ -199,19 +199,39 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     return DatabaseRestoreResult.of(load, dry_run=options["dry_run"], already_published=False)
 
 
-def _is_repetition(earlier: Load, options: Options) -> bool:
-    """Return whether the options can describe the paths and the point of an earlier attempt."""
+def _is_repetition(context: BackupContext, earlier: Load, options: Options) -> bool:
+    """Return whether the options describe the paths, source and point of an earlier attempt."""
     origin = earlier.origin
-    requested: replay.Target = options["target"]
-    recorded = replay.Target.parse(origin.target)
-    # A time after the last transaction of the store is recorded as a log index.
-    may_be_index = recorded.index is not None and (requested.ts_us or 0) > origin.txn_ts
     return (
         (origin.database, earlier.database) == (options["from_database"], options["database"])
+        and options["from_cluster_id"] in ("", origin.cluster_id)
         and options["backup_id"] in ("", origin.backup_id)
-        and (requested in (replay.Target(), recorded) or may_be_index)
+        and _matches_timeline(origin, restore_query(options))
         and (options["move_at"] or 0) <= origin.txn_ts
+        and _is_same_point(context, origin, options)
     )
+
+
+def _matches_timeline(origin: Origin, query: RestoreQuery | None) -> bool:
+    if query is None:
+        return True
+    has_name = (
+        bool(query.cluster_id) or not origin.cluster or is_named(origin.cluster, query.cluster)
+    )
+    return has_name and query.incarnation in (0, origin.incarnation)
+
+
+def _is_same_point(context: BackupContext, origin: Origin, options: Options) -> bool:
+    requested: replay.Target = options["target"]
+    recorded = replay.Target.parse(origin.target)
+    if requested in (replay.Target(), recorded):
+        return True
+    if recorded.index is None or (requested.ts_us or 0) < origin.txn_ts:
+        return False
+    # A time after the last transaction of the store is recorded as a log index. Only the log shows
+    # whether another transaction precedes the requested time.
+    with _scratch_copy(context, _select(context, options), options) as reader:
+        return describe(reader).last_ts == origin.txn_ts
 
 
 def _load(
