@@ -214,6 +214,19 @@ def test_copy_of_an_abandoned_move_is_never_adopted(world: TwoClusters) -> None:
     shop.assert_moved()
 
 
+def test_disabled_database_stays_disabled_throughout_its_move(world: TwoClusters) -> None:
+    shop = Shop(world)
+    shop.change(mode="Disabled")
+    modes = "Database.all().map(.mode).toArray()"
+
+    for options in ("", "--switch"):
+        assert 0 == shop.move(options).exit_code
+        assert ["disabled"] == world.query(TARGET, modes, f"{SECRET}:namespace_web:admin").data
+
+    shop.change(mode="ReadWrite")
+    shop.assert_moved()
+
+
 def test_repeated_command_loads_a_deleted_copy_again(world: TwoClusters) -> None:
     shop = Shop(world)
     shop.move("")

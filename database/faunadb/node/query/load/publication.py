@@ -30,6 +30,7 @@ from faunadb.model.codec import decode_value
 from faunadb.model.limits import (
     DATABASE_COUNT,
     DISABLED,
+    READ_ONLY,
     STORAGE_BYTES,
     limits_on_path,
     mode_on_path,
@@ -191,6 +192,9 @@ class Publication:
         given: Any = decode_simple(self._plan.target.settings)
         if unknown := given.keys() - set(SETTINGS):
             raise Malformed(f"the settings are {', '.join(SETTINGS)}, but not {min(unknown)}")
+        is_closed_move = self._plan.target.moved_at and given.get("mode") == READ_ONLY
+        if is_closed_move and self._sources[0].get("mode") == DISABLED:
+            given = {**given, "mode": DISABLED}  # The source's JWTs must not regain access.
         kept = {name: base[name] for name in INHERITED_SETTINGS if name in base.keys() - given}
         return {"name": self._name, **kept, **without_nulls(given)}
 
