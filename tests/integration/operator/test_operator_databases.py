@@ -202,6 +202,7 @@ def test_vanished_collection_is_created_again_only_with_consent(shop: Scenario) 
     assert "DataLossNotConfirmed" == shop.converge()["reason"]
     expected = ["replace the missing collection Review with an empty one"]
     assert expected == shop.status()["consent"]["loss"]["items"]
+    assert "restore the database" in shop.status()["consent"]["message"]
 
     shop.confirm()
     assert "Applied" == shop.converge()["reason"]

@@ -426,6 +426,8 @@ def _schema_consent(
     items = [each.description for each in diff.data_loss]
     items += [f"replace the missing collection {name} with an empty one" for name in diff.vanished]
     message = f"The schema would {', '.join(items)}."
+    if diff.vanished:
+        message += " To get the documents back instead, restore the database."
     if not items:
         message = f"The files would change the restored schema:\n{diff.summary.rstrip()}"
     return subject.renew(database.consent, Loss(items=tuple(items)), message, now)
