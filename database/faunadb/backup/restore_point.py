@@ -244,7 +244,10 @@ def _at_time(
     if concurrent:
         raise _concurrent((owners[0], concurrent[0]))
     best = max((each for owner, each in reaching if owner is owners[0]), key=_preference)
-    return best, Target(index=best.last_index) if ts_us > best.last_ts else query.target
+    if ts_us <= best.last_ts:
+        return best, query.target
+    # A refused segment adds nothing to the window, although `last_index` includes it.
+    return best, Target(ts_us=best.last_ts) if best.refusal else Target(index=best.last_index)
 
 
 def _clock_warnings(timelines: Sequence[Timeline], backup: Backup, ts_us: int) -> list[str]:

@@ -38,6 +38,7 @@ from support.recoverability.world import FAILURES, LIMITS, NAME, World
 
 STEPS = 40
 SEEDS = (8, 20, 37)  # tests/mutation/backups.py relies on these
+REFUSED_FIRST_WRITE_SEED = 70620003  # The segment after a backup of an empty cluster is modified.
 LAG_US = int((READY_LAG_S + LIMITS.poll_s) * 1e6)
 WEIGHTS = {
     "write": 10,
@@ -258,7 +259,7 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
     loop.close()
 
 
-@pytest.mark.parametrize("seed", [*sample(SEEDS, 1), *seeds(0, 0, 20)])
+@pytest.mark.parametrize("seed", [*sample(SEEDS, 1), REFUSED_FIRST_WRITE_SEED, *seeds(0, 0, 20)])
 def test_what_the_status_lists_can_be_restored(
     loop: VirtualLoop, tmp_path: Path, seed: int
 ) -> None:
