@@ -310,7 +310,8 @@ def _blocks_in_id_order(
     last = -1 if after is None else after
     while True:
         blocks, found = min(reads, key=lambda read: len(read[1]))
-        quota = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+        turns = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+        quota = FIRST_TURN_ROWS + turns if turns >= 0 else 0  # It begins with a whole block.
         while with_scan and scanned_count < quota:
             if (documents := documents or next(scanned, None)) is None:
                 return
