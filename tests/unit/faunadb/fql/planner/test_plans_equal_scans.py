@@ -17,6 +17,7 @@ from unittest.mock import patch
 import pytest
 
 from faunadb.fql import evaluate
+from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.planner import merging, racing, reading
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -339,6 +340,20 @@ def small_batches() -> Iterator[None]:
         patch.object(merging, "RUN_MAX", 5),
     ):
         yield
+
+
+@pytest.fixture(autouse=True)
+def equal_word_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a search that omits its terms count its words among all documents, with any plan.
+
+    It normally counts within the terms that `where` supplies, which only the planner knows.
+    """
+    weigh = SearchSet.weigh
+
+    def weigh_equally(source: SearchSet, rt: Any, search: Any, after: Any, lookups: Any) -> Any:
+        return weigh(source, rt, search, after, None if source.terms is None else lookups)
+
+    monkeypatch.setattr(SearchSet, "weigh", weigh_equally)
 
 
 def run_scenario(seed: int, outcomes: Counter[str]) -> None:

@@ -213,6 +213,8 @@ def test_warm_plan_serves_other_callers_values_and_times(
     store.data("C.all().where(.other == 2).forEach(d => d.update({ a: d.b, b: d.a }))")
     for source, read in sample(product(SETS, READS), 37):
         outcome(store, with_values(source + read), "admin")
+        # Random values seldom prove the predicate of a random caller.
+        assert_same_responses(store, with_values(source + read), "@doc/Owner/1")
         for _ in range(4):
             past = f"at (Time.epoch({rng.choice(times)}, 'microseconds'))"
             write = f"write({rng.randrange(len(OWN_WRITES))})"
