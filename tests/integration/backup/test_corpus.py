@@ -22,6 +22,7 @@ from support.upgrade import committed_version
 pytestmark = pytest.mark.process
 # `make test` opens the newest directory after a crash, and restores the oldest archive.
 GATE = [(ALL[-1], "crashed"), (ALL[0], "point in time")]
+BRANCH = "ROOT:shop/branch:admin"
 # The previous release, if a cluster can return to it because it has the same feature level.
 ROLLBACKS = [
     release
@@ -123,9 +124,17 @@ def test_backup_and_archive_are_restored(corpus: Corpus, name: str, tmp_path: Pa
 @pytest.mark.parametrize("corpus", ALL, ids=str)
 def test_export_is_imported(corpus: Corpus, name: str, tmp_path: Path) -> None:
     export = corpus.unpack("data", tmp_path) / "exports" / name
+    rejects = tmp_path / "rejects.jsonl"
 
-    with cluster(1) as members:
-        endpoint = members.leader().address.endpoint
-        run_program("import", str(export), "--endpoint", endpoint, "--secret", SECRET)
+    with cluster(1) as members, closing(Session(members.leader())) as session:
+        access = "--endpoint", members.leader().address.endpoint, "--secret", SECRET
+        command = "import", str(export), f"--rejects={rejects}", *access
+        if (export / "databases").exists():
+            # A descendant has an index whose build has failed, because one document is too large.
+            assert 3 == run_program(*command, check=False).returncode
+            [rejected] = map(json.loads, rejects.read_text().splitlines())
+            assert "index tooLarge" in rejected["reason"]
+            session.run({"secret": BRANCH, "query": "Wide.definition.update({indexes: null}).name"})
+        run_program(*command)
 
         check_answers(members, corpus, "third", "exported")
