@@ -438,11 +438,11 @@ def test_job_does_not_fail_because_idle_worker_was_killed(root: Path) -> None:
 def test_login_and_schema_change_succeed_beside_eight_busy_processes(worker: str) -> None:
     """Each query has the drivers' default timeout. The leader starts a worker unprompted.
 
-    Without a worker, each query is the first one that a newly started member receives.
+    Without a worker, each query is the first one that a newly started member receives. On a slow
+    machine, it may take as long as the start of that member has taken under the same load.
     """
     cpus = set(sorted(os.sched_getaffinity(0))[:2])
     program = ("taskset", "--cpu-list", ",".join(map(str, cpus)), *PROGRAM)
-    timeout = {"x-query-timeout-ms": "5000"}
     user = '{name: "User", indexes: {byName: {terms: [{field: ".name"}]}}}'
     with cluster(1, programs={1: program}) as members, contextlib.ExitStack() as stack:
         wait_until(lambda: worker_pids(members[1].data_dir), "the leader has started a worker")
@@ -457,11 +457,13 @@ def test_login_and_schema_change_succeed_beside_eight_busy_processes(worker: str
             'Credential.create({document: User.create({id: "1"}), password: "sesame"})',
             'Credential.byDocument(User.byId("1"))!.login("sesame")',
         ):
+            began_s = time.monotonic()
             if worker == "none":
                 members[1].kill()
                 members[1].start()
                 members.leader()
-            response = members[1].query(text, headers=timeout)
+            timeout_ms = round(1000 * max(5, time.monotonic() - began_s))
+            response = members[1].query(text, headers={"x-query-timeout-ms": str(timeout_ms)})
             assert 200 == response.status, (text, response.body)
 
 

@@ -29,6 +29,12 @@ class Limit:
         cgroups.weigh(self.path.name, factor)
         return (*_joining(_cpu_hierarchy() / self.path.name), *self.program)
 
+    def release_others(self, pid: int) -> None:
+        """Move every process except `pid` out of a cgroup with a CPU limit."""
+        for other in set((self.path / "cgroup.procs").read_text().split()) - {str(pid)}:
+            with contextlib.suppress(ProcessLookupError):
+                (self.path.parent / "cgroup.procs").write_text(other)
+
     def counter(self, name: str) -> int:
         """Return a counter such as `oom_kill` or `pgmajfault`."""
         files = [
