@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from faunadb.fql.executor.batches import control
 from support.effort import by_effort
 from support.fql import batch_data
 from support.fql.engine_store import EngineStore
@@ -94,6 +95,23 @@ def test_statistics_do_not_show_how_far_filters_look_ahead(databases: list[Datab
         stages = rng.choices(STAGES, k=rng.randrange(1, 4))
         text = "".join([rng.choice(SOURCES), *stages, rng.choice(ENDS)])
         assert_alike(databases, text, rng.choice(USERS), explain=rng.random() < 0.2)
+
+
+@pytest.mark.parametrize("read", ["sum(%s)", "map(%s).toArray()", "where(%s > 0).count()"])
+def test_hints_do_not_show_the_documents_after_a_batch(
+    databases: list[Database], read: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A field has a hint only if the index has already returned its document."""
+    monkeypatch.setattr(control, "BATCH_ROWS", 8)
+    function = "d => (if (d.m < %d) T(%d)!.i else 0)"
+    assert_alike(databases, f"T.byKind(1).{read % (function % (1, 32))}", 3, explain=True)
+    rng = random.Random(0)
+    for _ in range(by_effort(5, 100)):
+        stages = "".join(rng.choices(STAGES, k=rng.randrange(3)))
+        last = rng.randrange(1, 20)
+        end = read % (function % (last, 4 * (last + rng.randrange(16))))
+        source = rng.choice([each for each in SOURCES if ".by" in each] + ["T.byKind(1)"])
+        assert_alike(databases, f"{source}{stages}.{end}", rng.choice(USERS), explain=True)
 
 
 def test_batch_may_hold_several_collections_and_times() -> None:

@@ -225,6 +225,8 @@ class Regrouped(Operator):
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
         size = min(wanted, control.BATCH_ROWS)
+        if rt.hints is not None:
+            wanted = size  # The hints would show which further documents an index has returned.
         parts = self._pending
         count = sum([part.column.size for part in parts])
         while count < size and not self._has_ended:
