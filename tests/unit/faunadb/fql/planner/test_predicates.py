@@ -104,7 +104,8 @@ OTHERS = (
     f"{MINE}.any(m => (at (THEN) {{ m.team }}) == d.team)",
     f"{MINE}.any(a => {MINE}.any(b => a != b && b.team == d.team))",
     f"{MINE}.any(m => m.level == d.kind || m.team == d.team)",
-    f"{MINE}.any(m => m.team.id == d.team.id)",
+    # Without the test for null, a scan would fail for a membership that a plan does not read.
+    f"{MINE}.any(m => m.team != null && m.team.id == d.team.id)",
     f"{MINE}.where(.team == d.team).isEmpty()",
     f"{MINE}.reverse().first()?.team == d.team",
     f"Member.teams({ME}).any(m => m.team == d.team && m.level == d.kind)",
