@@ -68,6 +68,8 @@ from faunadb_sim.transcript import Transcript
 
 BOOTSTRAP_S = 10.0  # bootstrap usually takes one or two seconds
 RECOVERY_S = 30.0
+QUERY_TIMEOUT_MS = 3_000
+SETUP_TIMEOUT_MS = 25_000  # `TurnClock` can pause the creation of the items hundreds of times.
 PROGRESS_WRITES = 3  # in turn, before and after the leader fails
 POLL_US = 50 * US_PER_MS
 LAST_WRITE = 'Register.byId("0")!.update({ last: true }).last'
@@ -212,7 +214,8 @@ class Simulation:
         self._run_until(self._try_enable_writes, BOOTSTRAP_S, "no leader enabled writes")
         setup = SETUP + (ITEM_SETUP if self.options.index_builds else ())
         for text in setup + (LARGE_SETUP if self.options.large_writes else ()):
-            self._query_until_success(text.replace("ITEMS", str(self.options.items)))
+            statement = text.replace("ITEMS", str(self.options.items))
+            self._query_until_success(statement, timeout_ms=SETUP_TIMEOUT_MS)
         leader = self._leader()
         self._last_bootstrap_entry = leader.member.core.last if leader is not None else NO_ENTRY
         self._operator.start()
@@ -520,12 +523,14 @@ class Simulation:
                 raise Violation(f"{failure} within {within_s} s")
             self.scheduler.run(self.scheduler.now_us + POLL_US)
 
-    def _query_until_success(self, text: str, path: tuple[str, ...] = ()) -> QueryResponse:
+    def _query_until_success(
+        self, text: str, path: tuple[str, ...] = (), timeout_ms: int = QUERY_TIMEOUT_MS
+    ) -> QueryResponse:
         """Send a query to the leader, retrying until it succeeds or `RECOVERY_S` has elapsed."""
         response = None
         end_us = self.scheduler.now_us + int(RECOVERY_S * US_PER_S)
         while self.scheduler.now_us < end_us:
-            response = self._query_leader(text, path)
+            response = self._query_leader(text, path, timeout_ms)
             if isinstance(response, QueryResponse):
                 if response.http_status != 200:
                     raise Violation(f"{text} failed with {response.data!r}")
@@ -533,13 +538,15 @@ class Simulation:
             self.scheduler.run(self.scheduler.now_us + POLL_US)
         raise Violation(f"{text} did not succeed in time: {response!r}")
 
-    def _query_leader(self, text: str, path: tuple[str, ...] = ()) -> Outcome | None:
+    def _query_leader(
+        self, text: str, path: tuple[str, ...] = (), timeout_ms: int = QUERY_TIMEOUT_MS
+    ) -> Outcome | None:
         """Return the query's outcome, or None if there is no leader or its process ends first."""
         host = self._leader()
         if host is None:
             return None
         responses, generation = list[Outcome](), host.generation
-        query = make_query(text, {}, path=path)
+        query = make_query(text, {}, path=path, timeout_ms=timeout_ms)
         host.do(partial(host.member.router.submit, Call(query, responses.append)))
         self._run_until(
             lambda: bool(responses) or host.generation != generation,
