@@ -7,6 +7,7 @@ examples in every run, so that a failure in CI can be reproduced. At the large e
 
 import gc
 import platform
+import signal
 import ssl
 import sys
 import tracemalloc
@@ -24,6 +25,12 @@ settings.register_profile(
 )
 if settings.get_current_profile_name() == "default":
     settings.load_profile("effort")
+
+
+def pytest_configure() -> None:
+    """Let the tests interrupt their programs, which would inherit a background job's SIG_IGN."""
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
