@@ -83,7 +83,7 @@ class Hints:
         "_filters",
         "_hints",
         "_large",
-        "_length",
+        "_lengths",
         "_missing",
         "_of_calls",
         "_read",
@@ -103,7 +103,9 @@ class Hints:
         self._filters: dict[Site | None, _LargeRead] = {}  # The last function of each `where`.
         self._large: set[Site] = set()  # The places of the `large_scan` hints.
         self._hints: dict[tuple[str, Site], None] = {}
-        self._length = 0  # Hints that would not fit in the summary are not kept.
+        # Hints that would not fit in the summary are not kept. Those of stored code are counted
+        # separately, because they can depend on documents that the caller may not read.
+        self._lengths = {"query": 0, "stored": 0}
         self._of_calls: dict[tuple[str, Site], tuple[str, Site]] = {}  # By method name and site.
         self._read: dict[tuple[str, Site], SetValue] = {}  # The last set of each `full_set_read`.
         self._sources: dict[tuple[int, int | str], list[IndexSet]] = {}
@@ -266,9 +268,10 @@ class Hints:
 
     def _add(self, code: str, text: str, site: Site) -> tuple[str, Site]:
         hint = MESSAGE.cut(f"{code} - {text} {_GUIDE.format(code=code)}"), site
-        if hint not in self._hints and self._length <= SUMMARY.characters_max:
+        kind = "query" if site[0] == self.site[0] else "stored"
+        if hint not in self._hints and self._lengths[kind] <= SUMMARY.characters_max:
             self._hints[hint] = None
-            self._length += len(hint[0])
+            self._lengths[kind] += len(hint[0])
         return hint
 
 
