@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from faunadb.backup import replay
+from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Backup, Catalog, read_catalog
 from faunadb.backup.create import BackupContext, scratch_state
 from faunadb.backup.manifest import COMPARED, Manifest, backup_folder
@@ -134,6 +135,8 @@ class _Verification:
             last_index = pending[0].last_index
             chain = [each.manifest for each in pending if each.manifest.index <= last_index]
             self._check_chain(chain, last_index)
+            if pending[0].is_cut_by_damage:
+                self._record_cut(chain[-1], last_index)
             pending = pending[len(chain) :]
 
     def _check_chain(self, chain: list[Manifest], last_index: int) -> None:
@@ -152,6 +155,15 @@ class _Verification:
                 self.done.add(start.backup_id)
                 if end is not None:
                     self._check_parts(end)
+
+    def _record_cut(self, start: Manifest, last_index: int) -> None:
+        """Record the damaged segment after `last_index`, unless it has a record already.
+
+        The catalog reads only the end of the archive, and would overlook it after the next upload.
+        """
+        target = replay.Target(index=last_index + 1)
+        with suppress(TargetUnreachable):
+            self._check_segments(replay.make_plan(self._objects, start, target))
 
     def _replay(self, engine: Engine, start: Manifest, end: Manifest | None, last: int) -> None:
         target = replay.Target(index=end.index if end else last)

@@ -14,6 +14,7 @@ from click.testing import CliRunner, Result
 
 from faunadb.backup import replay
 from faunadb.backup.archive_format import Range, gap_key
+from faunadb.backup.catalog import read_catalog
 from faunadb.backup.create import BackupContext
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.progress import Progress
@@ -234,6 +235,24 @@ def test_verification_finds_damage_and_latest_then_avoids_it(
 
     latest = result(restore(tmp_path, "--dry-run", "--accept-data-loss"))
     assert minute(5 if kind == "part" else 3) == latest["txn_ts"]
+
+
+@pytest.mark.parametrize("how", ["flipped", "truncated"])
+@pytest.mark.parametrize("damaged", [[0], [1], [2], [1, 2]])
+def test_verified_damage_stays_known_when_the_archive_grows(
+    tmp_path: Path, orders: History, how: str, damaged: list[int]
+) -> None:
+    """The catalog reads only the end of the archive, so it relies on the record afterwards."""
+    segments = [orders.write(number).archive(number + 1, number + 1) for number in (4, 5, 6)]
+    for position in damaged:
+        damage(orders, segments[position], how)
+    for _ in range(2):
+        assert 78 == run(tmp_path, *VERIFY).exit_code
+
+    orders.write(7).archive(8, 8)
+
+    (timeline,) = read_catalog(orders.objects, CLUSTER_ID).timelines
+    assert minute(3 + damaged[0]) == timeline.backups[0].last_ts
 
 
 def test_verification_finds_an_archive_with_another_history(
