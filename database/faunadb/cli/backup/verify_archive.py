@@ -134,9 +134,9 @@ class _Verification:
         while pending:
             last_index = pending[0].last_index
             chain = [each.manifest for each in pending if each.manifest.index <= last_index]
-            self._check_chain(chain, last_index)
-            if pending[0].is_cut_by_damage:
+            if pending[0].is_cut_by_damage:  # first, because a record can change the path
                 self._record_cut(chain[-1], last_index)
+            self._check_chain(chain, last_index)
             pending = pending[len(chain) :]
 
     def _check_chain(self, chain: list[Manifest], last_index: int) -> None:
@@ -162,7 +162,7 @@ class _Verification:
         The catalog reads only the end of the archive, and would overlook it after the next upload.
         """
         target = replay.Target(index=last_index + 1)
-        with suppress(TargetUnreachable):
+        with suppress(TargetUnreachable, Corrupt):  # The catalog reports it even without a record.
             self._check_segments(replay.make_plan(self._objects, start, target))
 
     def _replay(self, engine: Engine, start: Manifest, end: Manifest | None, last: int) -> None:

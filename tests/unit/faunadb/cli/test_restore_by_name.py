@@ -255,6 +255,34 @@ def test_verified_damage_stays_known_when_the_archive_grows(
     assert minute(3 + damaged[0]) == timeline.backups[0].last_ts
 
 
+@pytest.mark.parametrize(
+    ("damaged", "intact"), [([(5, 5), (5, 6)], []), ([(4, 7), (6, 6)], [(5, 5), (7, 7)])]
+)
+def test_damage_record_does_not_open_an_unverified_path(
+    tmp_path: Path, orders: History, damaged: list[tuple[int, int]], intact: list[tuple[int, int]]
+) -> None:
+    """The segments overlap, so others take the place of one that is recorded as damaged."""
+    orders.write(4, 5, 6)
+    for each in intact:
+        orders.archive(*each)
+    keys = [orders.archive(*each) for each in damaged]
+    for key in keys:
+        damage(orders, key, "flipped")
+
+    assert 78 == run(tmp_path, *VERIFY).exit_code
+    assert all((tmp_path / "store" / f"{key}.damaged").exists() for key in keys)
+
+
+def test_damaged_last_segment_is_reported_with_a_read_only_store(
+    orders: History, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    damage(orders, orders.write(4).archive(5, 5), "flipped")
+    orders.backup("b4", 4.5)
+    monkeypatch.setattr(FolderObjectStore, "put", Mock(side_effect=PermissionError))
+
+    assert "Damaged" == check(orders, "b4")
+
+
 def test_verification_finds_an_archive_with_another_history(
     tmp_path: Path, orders: History
 ) -> None:
