@@ -36,6 +36,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.values import Uuid
+from faunadb.node.overload.costs import CEILING_S
 from faunadb.node.overload.pauses import TimeLimit
 from faunadb.node.query.handlers import Evaluation, _run_prepared
 from faunadb.node.query.metered_reader import MeteredReader
@@ -53,6 +54,8 @@ GARBAGE_BYTES_MAX = 32 * 1024  # A member collects reference cycles only after m
 # This limit detects exponential work. Tracing makes evaluation up to ten times slower.
 CPU_S_MAX = 400 * timeit("sum(n * n for n in range(100_000))", timer=time.thread_time, number=5) / 5
 TRACING_SLOWDOWN = 5
+# A query that refills its steps runs until its time limit, which is the same on a fast machine.
+REFILLED_CPU_S_MAX = max(CPU_S_MAX, 1.25 * CEILING_S * TRACING_SLOWDOWN)
 REPEATS = 16
 # The enumerations are faster with a part of the budget, and then get the same part of the memory.
 with_steps = pytest.mark.parametrize(
@@ -177,7 +180,9 @@ def on_loop(
         yield store.engine.view(reader, schema_of, ts, store.world.ids.generate), reader
 
 
-def excess(action: Callable[[], object], steps: int = STEPS_ON_LOOP) -> str:
+def excess(
+    action: Callable[[], object], steps: int = STEPS_ON_LOOP, cpu_s_max: float = CPU_S_MAX
+) -> str:
     """Run `action`, which may move to a worker. Describe the limit that it exceeds, if any."""
     gc.collect(0)
     started_s = time.thread_time()
@@ -197,7 +202,7 @@ def excess(action: Callable[[], object], steps: int = STEPS_ON_LOOP) -> str:
         return f"{peak_bytes >> 10} KiB"
     if garbage_bytes > GARBAGE_BYTES_MAX:
         return f"{garbage_bytes >> 10} KiB in reference cycles"
-    return f"{cpu_s:.1f} s" if cpu_s > CPU_S_MAX else ""
+    return f"{cpu_s:.1f} s" if cpu_s > cpu_s_max else ""
 
 
 def request(text: str, form: str = "tagged", who: str = "admin", **options: Any) -> Query:
@@ -369,6 +374,7 @@ def refilled_excesses(
 ) -> dict[str, str]:
     """Like `excesses`, with the reserve of steps and the other limits of a request."""
     found = {}
+    steps = STEPS_ON_LOOP * REFILLED_BYTES_MAX // ALLOCATED_BYTES_MAX
     meter = partial(
         evaluation_reader,
         cpu_s=lambda: time.thread_time() / TRACING_SLOWDOWN,
@@ -377,7 +383,7 @@ def refilled_excesses(
     for text in dict.fromkeys(texts):
         with on_loop(store, meter) as (view, reader):
             action = evaluation(store, text, form, view, reader.budget)
-            if problem := excess(action, STEPS_ON_LOOP * REFILLED_BYTES_MAX // ALLOCATED_BYTES_MAX):
+            if problem := excess(action, steps, REFILLED_CPU_S_MAX):
                 found[text[:300]] = problem
     return found
 
