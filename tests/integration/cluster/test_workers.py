@@ -326,7 +326,7 @@ def test_large_effects_survive_the_transfer_in_parts() -> None:
 
     steps = join_result(decode_result(encode_frame(split_result(result))[4:]))
 
-    assert [None] * 3 == [next(steps) for _ in range(3)]
+    assert [None] * 4 == [next(steps) for _ in range(4)]  # three parts, and their assembly
     with pytest.raises(StopIteration) as end:
         next(steps)
     assert result == end.value.value
