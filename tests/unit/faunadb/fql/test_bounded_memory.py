@@ -324,8 +324,10 @@ NODES = {
 @pytest.mark.parametrize("node", lower._LOWER, ids=lambda node: node.__name__)
 def test_long_function_of_every_kind_of_node_is_bounded(store: EngineStore, node: type) -> None:
     body = times(f"({NODES[node]})", 500)
-    text = f"let s = text\nlet a = [1]\nlet o = wide\nSet.sequence(0, 1900).map(_ => [{body}])"
-    assert {} == excesses(store, [f"{text}.toArray().length"])
+    bindings = "let s = text\nlet a = [1]\nlet o = wide\n"
+    in_batches = f"Set.sequence(0, 1900).map(_ => [{body}]).toArray().length"
+    by_row = f"Set.sequence(0, 1900).fold([], (rest, _) => [rest, {body}]).length"
+    assert {} == excesses(store, [bindings + in_batches, bindings + by_row])
 
 
 @with_steps
@@ -541,7 +543,7 @@ def test_evaluation_checks_the_time_without_reading(store: EngineStore) -> None:
     budget = Budget(check_time=TimeLimit(partial(next, count(step=0.002))).check)
     with on_loop(store) as (view, _), contextlib.suppress(OverBudget):
         store.engine.execute(request("Set.sequence(0, 1500).count()"), view, budget)
-    assert 0 < budget.spent < 2000
+    assert 0 < budget.spent < 1500
 
 
 @pytest.mark.parametrize("use", ["v", "abort(v)", "v.toString()", "C.create({ a: v })"])

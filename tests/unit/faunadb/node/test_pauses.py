@@ -231,8 +231,8 @@ def test_document_expires_during_a_pause(world: World, text: str, expected: int)
 
 def test_write_commits_although_documents_keep_expiring(world: World) -> None:
     world.data("""Set.sequence(0, 300).forEach(i =>
-        Item.create({n: 0, ttl: Time.now().add(10 * i, "milliseconds")}))""")
-    world.evaluations.now_s = stepping_clock(0.0005)
+        Item.create({n: 0, ttl: Time.now().add(i, "milliseconds")}))""")
+    world.evaluations.now_s = stepping_clock(0.002)
     world.leader.clock.cpu_s = float  # type: ignore[method-assign]
     outcomes = world.leader.submit(query(COPY, caller=SHOP))
     times = []
