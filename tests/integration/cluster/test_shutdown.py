@@ -99,7 +99,7 @@ def test_member_listens_on_ipv6_and_applies_its_settings() -> None:
             connection.request("POST", "/query/1", body, {"authorization": f"Bearer {SECRET}"})
             assert 2 == json.load(connection.getresponse())["data"]
 
-        slow = "Set.sequence(0, 100000).map(a => Set.sequence(0, 100000).count()).count()"
+        slow = "Set.sequence(0, 100000).map(a => Set.sequence(a, 100000).count()).sum()"
         assert "time_out" == member.query(slow).body["error"]["code"]
         assert '"level": "info"' not in member.log.read_text()
 
