@@ -35,6 +35,7 @@ def test_query_of_a_scoped_secret_is_shown_and_stopped(anonymous: Tab, database:
         tab.click("Refresh the queries")
         expect(tab.table("Queries in progress")).to_contain_text(ENDLESS)
         screenshot(tab, "activity")
-        tab.click("Stop")
+        endless = tab.table("Queries in progress").get_by_role("row").filter(has_text=ENDLESS)
+        endless.get_by_role("button", name="Stop").click()
         tab.confirm("Stop")
         assert "query_cancelled" == call.result().body["error"]["code"]
