@@ -38,6 +38,11 @@ ERROR_CODES = {
         "Run only one command for each change.",
         "how-to/bulk-changes.md#resume-an-interrupted-run",
     ),
+    "constraint_building": ErrorCode(
+        "A batch of an import was not written, because a unique constraint is being built.",
+        "Send it again when the build has finished. `faunadb import` does so for five minutes.",
+        "how-to/import.md#resolve-duplicates",
+    ),
     "constraint_failure": ErrorCode(
         "A write violated a field's type, a unique constraint or a check constraint.",
         "Correct the fields that `error.constraint_failures` names.",

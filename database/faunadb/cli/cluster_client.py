@@ -56,6 +56,7 @@ class ClusterClient:
 
     advice = "Run the same command again."
     retried_statuses = frozenset({409, 429, 440, 502, 503, 504})
+    retried_codes = frozenset[str]()
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
         self._connection = connection
@@ -155,7 +156,8 @@ class ClusterClient:
                 "",
                 f"the server responded with HTTP {response.status_code}.",
             )
-        if response.status_code in self.retried_statuses and code not in _FINAL_CODES:
+        is_transient = response.status_code in self.retried_statuses or code in self.retried_codes
+        if is_transient and code not in _FINAL_CODES:
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()

@@ -7,7 +7,7 @@ Note: a `TransactionTime` in a buffered version stays a placeholder until the le
 transaction's timestamp.
 """
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 
 import msgspec
 
@@ -24,7 +24,7 @@ from faunadb.store.indexes.entries import (
 from faunadb.store.indexes.totals import increments_between
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.writes.buffer import Buffer
-from faunadb.store.writes.constraints import check_unique
+from faunadb.store.writes.constraints import check_unique, other_holders
 from faunadb.store.writes.document_writes import WrittenDocument, encode_document
 
 
@@ -90,6 +90,19 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         # Record the absence, so that the write that follows skips a second lookup.
         self.written[prefix] = WrittenDocument(None)
         return True
+
+    def duplicates_of(
+        self, context: IndexContext, document: Document
+    ) -> Iterator[tuple[IndexDefinition, int]]:
+        """Yield each unique constraint in which `document` has a duplicate, and one such ID."""
+        coll = context.coll
+        for index in coll.constraints:
+            entries = compute_entries(context, index, document)
+            if (other := next(other_holders(document.id, entries, self.buffer), None)) is not None:
+                yield index, other
+        if (staged := coll.staged) is not None and staged.constraints:
+            migrated = as_staged(staged, document, context.meter)
+            yield from self.duplicates_of(msgspec.structs.replace(context, coll=staged), migrated)
 
     def _begin(self, context: IndexContext, prefix: bytes) -> WrittenDocument:
         coll = context.coll

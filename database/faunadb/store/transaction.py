@@ -10,7 +10,7 @@ from typing import Self
 
 from faunadb.errors import QueryError
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
-from faunadb.model.schema import DATABASES, CollectionDefinition, Document, Schema
+from faunadb.model.schema import DATABASES, CollectionDefinition, Document, IndexDefinition, Schema
 from faunadb.model.values import Fields, Time, Value
 from faunadb.store.catalog.databases import NUMBER_MAX, descendant_numbers, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
@@ -214,6 +214,12 @@ class QueryView(ReadView):
         if not enforce_unique:
             for index in searchable_constraints(coll):
                 queue_search(self._buffer, index)
+
+    def duplicates_of(
+        self, coll: CollectionDefinition, document: Document
+    ) -> Iterator[tuple[IndexDefinition, int]]:
+        """Yield each unique constraint in which `document` has a duplicate, and one such ID."""
+        return self._writer.duplicates_of(self._index_context(coll), document)
 
     def discard_write(self, coll: int, doc_id: int) -> None:
         """Undo this query's writes of a document, if there are any."""

@@ -34,7 +34,7 @@ POSTS = 20
 def importing(member: MemberProcess, folder: Path, *arguments: str) -> Iterator[subprocess.Popen]:
     """Start an import whose output goes to the file `output`, and kill it at the end."""
     connection = "--endpoint", member.address.endpoint, "--secret", SECRET
-    command = [*DIE_WITH_PARENT, *PROGRAM, "import", *arguments, *connection]
+    command = [*DIE_WITH_PARENT, *PROGRAM, "import", *connection, *arguments]
     with (
         (folder / "output").open("w") as output,
         subprocess.Popen(command, cwd=folder, stdout=output, stderr=output) as process,
@@ -66,6 +66,29 @@ def query(member: MemberProcess, database: str, text: str):
     return member.query(text, TIMEOUT_S, headers).data
 
 
+def test_modes_return_with_a_key_that_they_lock_out(
+    shared_cluster: Cluster, tmp_path: Path
+) -> None:
+    member = shared_cluster.leader()
+    assert member.query("['closed', 'copy'].map(name => Database.create({name: name}).name)").data
+    for parent, name in (("closed", "a"), ("closed/a", "b")):
+        query(member, parent, f"Database.create({{name: '{name}'}}).name")
+        query(member, f"{parent}/{name}", "Collection.create({name: 'Note'}).name")
+        query(member, f"{parent}/{name}", "Note.create({}).id")
+    query(member, "closed/a", "Database.byName('b')!.update({mode: 'read_only'}).name")
+    query(member, "closed", "Database.byName('a')!.update({mode: 'disabled'}).name")
+    client = "--endpoint", member.address.endpoint, "--secret", SECRET, "--database", "closed"
+    run_program("export", str(tmp_path / "export"), *client)
+    key = query(member, "copy", "Key.create({role: 'admin'}).secret")
+
+    assert "now has the mode disabled" in run_import(member, tmp_path, "export", "--secret", key)
+    assert "not checked again" in run_import(member, tmp_path, "export", "--secret", key)
+
+    assert "disabled" == query(member, "copy", "Database.byName('a')!.mode")
+    assert "read_only" == query(member, "copy/a", "Database.byName('b')!.mode")
+    assert 1 == query(member, "copy/a/b", "Note.all().count()")
+
+
 def test_export_is_replicated_and_audited_and_its_users_log_in(
     shared_cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -80,10 +103,11 @@ def test_export_is_replicated_and_audited_and_its_users_log_in(
     schema = "collection Member { unique [.email] }\nfunction old() { Missing.all() }"
     write_export(tmp_path, export, schema)
 
-    output = run_import(follower, tmp_path, ".", "--database", "shop")
+    output = run_import(follower, tmp_path, ".", "--database", "shop", status=3)
 
     assert "Imported 4 documents and 2 schema items" in output
     assert "1 duplicate" in output
+    assert "`unique [.email]`: 0 and 1." in output
     login = f"Credential.byDocument(Member('1'))!.login('{PASSWORD}').document.ts"
     assert TS == query(other, "shop", login)
 

@@ -67,6 +67,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     databases: dict[str, DatabaseDefinition] = {}
     omitted_databases: list[str] = []
     audience: str = ""
+    mode: str | msgspec.UnsetType = msgspec.UNSET
 
 
 @dataclass
@@ -175,6 +176,7 @@ class _Writer:
             databases=database.children,
             omitted_databases=database.omitted,
             audience=database.start.audience,
+            mode=database.start.mode or msgspec.UNSET,
         )
         self._put(database, MANIFEST, msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
         return manifest

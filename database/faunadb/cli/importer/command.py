@@ -126,7 +126,7 @@ def import_(connection: Connection, **options: Any) -> None:
     s3://BUCKET/PREFIX?region=REGION. The format is detected. An admin secret is required. If the
     import is interrupted, run the same command again to resume it.
 
-    The exit status is 0 if everything was imported, 3 if records were rejected or are missing, and
-    1 if the import did not finish.
+    The exit status is 0 if everything was imported, 3 if records were rejected, are missing or
+    violate a unique constraint, and 1 if the import did not finish.
     """
     run(connection, options)

@@ -16,6 +16,7 @@ from typing import Any, TextIO
 
 import click
 
+from faunadb.cli.importer.duplicates import Duplicates
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
 from faunadb.cli.importer.sources.contents import DataFile, Source
@@ -119,6 +120,7 @@ class Report:
         self._notes = defaultdict[tuple[str, NoteKind, str], _Occurrences](_Occurrences)
         self._began_s = time.monotonic()
         self.counts = defaultdict[str, Counts](Counts)
+        self.duplicates = Duplicates()
         self.definitions_count = 0
         self.ignored = source.ignored
         self.problems = list(source.problems)
@@ -129,8 +131,12 @@ class Report:
     @property
     def is_complete(self) -> bool:
         """Whether no database has a rejected record or another problem."""
-        reports = self, *self.databases.values()
-        return not self.rejects.count and not any(each.problems for each in reports)
+        return not any(each.has_problems for each in (self, *self.databases.values()))
+
+    @property
+    def has_problems(self) -> bool:
+        """Whether this database has a rejected record or another problem."""
+        return bool(self.problems) or any(counts.rejected for counts in self.counts.values())
 
     def rate_text(self) -> str:
         count = sum(counts.read for counts in self.counts.values())
@@ -153,6 +159,7 @@ class Report:
         counts.dangling += result.dangling
         counts.expiring += result.expiring
         counts.first_expiry_us = min(counts.first_expiry_us, result.first_expiry_us or 2**63)
+        self.duplicates.add(data.collection, result)
         for position, reason in sorted(result.rejects.items()):
             self.reject(data, lines[position], reason)
         for note in result.notes:
@@ -184,6 +191,7 @@ class Report:
             "notes": notes,
             "warnings": warnings,
             "problems": self.problems,
+            "duplicates": self.duplicates.result(),
             "databases": {path: each.result() for path, each in self.databases.items()},
         }
 

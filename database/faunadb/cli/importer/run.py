@@ -6,11 +6,12 @@ Invariant: the batches of a file depend only on its content. Every run therefore
 batches, which is how the server recognizes those that it has already applied.
 """
 
+import posixpath
 import re
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import Lock
@@ -24,6 +25,7 @@ from faunadb.cli.importer.choices import Choices
 from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
+from faunadb.cli.importer.modes import ModeImport
 from faunadb.cli.importer.references import field_warnings
 from faunadb.cli.importer.report import Progress, RejectsFile, Report
 from faunadb.cli.importer.sources.archives import unpacked
@@ -52,12 +54,13 @@ from faunadb.fql.importing.messages import (
 )
 from faunadb.fql.importing.records import RecordDecoder, exported_id
 from faunadb.fql.importing.values import decode_json
+from faunadb.fql.wire.exports import DatabaseDefinition
 from faunadb.model.schema import SystemCollection
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
 SURVEYED_PER_BATCH = 20  # after the first batch of a file that Fauna has exported
-INCOMPLETE = 3  # The exit status if records were rejected or the verification failed.
+INCOMPLETE = 3  # The exit status if the summary has a problem, such as a rejected record.
 _NUMBERS = re.compile(rb"[0-9]{1,19}")
 
 
@@ -100,13 +103,42 @@ def run_import(connection: Connection, options: Options) -> int:
         target = resources.enter_context(closing(Target(connection, options.retry_s)))
         report = Report(RejectsFile(options.rejects, resources), source, is_dry_run=options.dry_run)
         target.discover_members()
-        _import_database(target, options, source, report)
-        for_children = replace(options, choices=replace(options.choices, types=()))
-        report.databases = dict(_import_children(target, for_children, source, report.rejects, ""))
+        report.databases = _import_tree(target, options, source, report, "")
     show_result(report.result(), *report.summary())
     if options.write_schema is not None:
         _write_schema(options.write_schema, report)
     return 0 if report.is_complete else INCOMPLETE
+
+
+def _import_tree(
+    target: Target, options: Options, source: Source, report: Report, path: str
+) -> dict[str, Report]:
+    """Import a database and its descendants, and return the reports of the latter by path."""
+    with _naming_database(path):
+        mode = ModeImport(target, source, options.import_id, is_dry_run=options.dry_run)
+        if not mode.is_closed:
+            _import_database(target, options, source, report)
+    descendants: dict[str, Report] = {}
+    if not mode.is_closed:
+        for_children = replace(options, choices=replace(options.choices, types=()))
+        descendants = dict(_import_children(target, for_children, source, report.rejects, path))
+    is_complete = not any(each.has_problems for each in (report, *descendants.values()))
+    with _naming_database(path):
+        mode.finish(report, is_complete=is_complete)
+    return descendants
+
+
+@contextmanager
+def _naming_database(path: str) -> Iterator[None]:
+    """Add the path of a child database to the message of a failure."""
+    try:
+        yield
+    except click.ClickException as error:
+        if not path:
+            raise
+        raise ImportFailed(
+            f"the import stopped at the child database {path}. There, {error.message}"
+        ) from None
 
 
 def _import_database(target: Target, options: Options, source: Source, report: Report) -> None:
@@ -116,6 +148,7 @@ def _import_database(target: Target, options: Options, source: Source, report: R
             wanted=source.typechecked, is_dry_run=options.dry_run
         )
     loader.load()
+    report.problems += report.duplicates.problems()
     report.problems += options.choices.unused_types(report.surveys)
     report.warnings += field_warnings(report.surveys, target)
     report.warnings += _audience_warnings(target, source)
@@ -123,34 +156,37 @@ def _import_database(target: Target, options: Options, source: Source, report: R
 
 
 def _import_children(
-    parent: Target | None, options: Options, source: Source, rejects: RejectsFile, prefix: str
+    parent: Target | None, options: Options, source: Source, rejects: RejectsFile, above: str
 ) -> Iterator[tuple[str, Report]]:
     """Import the descendants of a database, and yield the path and the report of each.
 
-    `parent` is None in a dry run if that database does not exist.
+    `above` is the path of that database. `parent` is None in a dry run if it does not exist.
     """
     for definition, child in source.children:
-        path = prefix + definition.name
+        path = posixpath.join(above, definition.name)
         report = Report(rejects, child, is_dry_run=options.dry_run)
-        try:
-            if parent is None or (options.dry_run and not parent.has_child(definition.name)):
-                target = None
-                report.warnings.append(
-                    f"The database {path} would be created. A dry run can check and count its "
-                    f"schema and its {sum(child.document_counts.values()):,} records only if it "
-                    "exists."
-                )
-            else:
-                if not options.dry_run:
-                    parent.create_child(definition)
-                target = parent.child(definition.name)
-                _import_database(target, options, child, report)
-        except click.ClickException as error:
-            raise ImportFailed(
-                f"the import stopped at the child database {path}. There, {error.message}"
-            ) from None
         yield path, report
-        yield from _import_children(target, options, child, rejects, f"{path}/")
+        with _naming_database(path):
+            target = parent and _child(parent, definition, is_dry_run=options.dry_run)
+        if target is None:
+            mode = f" with the mode {child.mode}" if child.mode else ""
+            report.warnings.append(
+                f"The database {path} would be created{mode}. A dry run can check and count its "
+                f"schema and its {sum(child.document_counts.values()):,} records only if it "
+                "exists."
+            )
+            yield from _import_children(None, options, child, rejects, path)
+        else:
+            yield from _import_tree(target, options, child, report, path).items()
+
+
+def _child(parent: Target, definition: DatabaseDefinition, *, is_dry_run: bool) -> Target | None:
+    """Create a child database if it is missing. A dry run returns None instead."""
+    if not is_dry_run:
+        parent.create_child(definition)
+    elif not parent.has_child(definition.name):
+        return None
+    return parent.child(definition.name)
 
 
 def _audience_warnings(target: Target, source: Source) -> Iterator[str]:

@@ -12,6 +12,7 @@ import msgspec
 from faunadb.cli.cluster_client import ClusterClient, RequestRefused
 from faunadb.cli.importer.report import typechecked_advice
 from faunadb.fql.importing.messages import (
+    CONSTRAINT_BUILDING,
     CREDENTIALS,
     PATH,
     BatchImport,
@@ -38,6 +39,12 @@ class Target(ClusterClient):
     """The database that is imported into."""
 
     advice = "Run the same command again to resume."
+    retried_codes = frozenset({CONSTRAINT_BUILDING})
+
+    @property
+    def path(self) -> tuple[str, ...]:
+        """The path from the secret's own database, which is empty for that database itself."""
+        return self._connection.database
 
     def import_schema(self, request: SchemaImport) -> SchemaResult:
         return self.post_json(PATH, msgspec.json.encode(request), SchemaResult)
@@ -82,7 +89,7 @@ class Target(ClusterClient):
         if self.query("Query.isEnvTypechecked()", {})["data"] == wanted:
             return []
         text = f"Type checking was {'on' if wanted else 'off'} in the exported database, "
-        path = self._connection.database
+        path = self.path
         if path and not is_dry_run:
             parent = self.in_database(path[:-1])
             with suppress(RequestRefused):

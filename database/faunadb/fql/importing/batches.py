@@ -2,7 +2,8 @@
 
 An exported document is written as it is: defaults, field types, check constraints and unique
 constraints do not apply, but its index entries are written as usual. A plain row is new data, and
-passes the same checks as in `create`. An existing document is never overwritten.
+passes the same checks as in `create`. An existing document is never overwritten. Duplicates are
+reported for as long as they exist, whichever request has written them.
 
 The transaction also stores a receipt with the outcome, under a hash of the batch. If the batch is
 sent again, only its rejected records are tried again. An import can therefore resume without state
@@ -14,7 +15,8 @@ never become valid, and an imported credential replaces such an orphan.
 """
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from typing import Protocol
 
@@ -23,11 +25,14 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.fql.documents import writes
 from faunadb.fql.documents.identities import delete_secrets, has_secrets
+from faunadb.fql.fsl.index_text import index_text
 from faunadb.fql.importing.messages import (
+    CONSTRAINT_BUILDING,
     CREDENTIALS,
     FILE_CHANGED,
     BatchImport,
     BatchResult,
+    Duplicate,
     InvalidRecord,
     NoteKind,
     Notes,
@@ -40,7 +45,13 @@ from faunadb.fql.runtime.storable import path_text
 from faunadb.fql.runtime.view import View
 from faunadb.model import schema
 from faunadb.model.codec import encode_value
-from faunadb.model.schema import CollectionDefinition, Document, SystemCollection
+from faunadb.model.schema import (
+    CollectionDefinition,
+    Document,
+    IndexDefinition,
+    IndexStatus,
+    SystemCollection,
+)
 from faunadb.model.values import Fields, Ref, Time, nested_values
 from faunadb.text import MESSAGE
 
@@ -58,6 +69,12 @@ class ImportView(View, Protocol):
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
     ) -> None:
         """Write a document like `put`, with its `original_ts`."""
+        ...
+
+    def duplicates_of(
+        self, coll: CollectionDefinition, document: Document
+    ) -> Iterator[tuple[IndexDefinition, int]]:
+        """Yield each unique constraint in which `document` has a duplicate, and one such ID."""
         ...
 
     def is_unused(self, coll: int, doc_id: int) -> bool:
@@ -82,6 +99,7 @@ def import_batch(
         raise QueryError(
             "invalid_request", f"The collection {batch.collection[:80]!r} does not exist."
         )
+    _require_built_constraints(definition)
     receipt_id = _receipt_id(definition, [batch.key, batch.origin], lines)
     receipt = view.get(_RECEIPTS, receipt_id)
     result = BatchResult() if receipt is None else _stored_result(receipt)
@@ -102,7 +120,30 @@ def import_batch(
         _require_unchanged_file(view, definition, batch)
     if receipt is None or list(result.rejects) != rejected:
         _put_receipt(view, definition, receipt_id, {"result": msgspec.msgpack.encode(result)})
+    result.duplicates = sorted(writer.duplicates)
     return result
+
+
+def _require_built_constraints(coll: CollectionDefinition) -> None:
+    """Raise `QueryError` if a constraint lacks documents, so that it would miss duplicates."""
+    for index in (*coll.constraints, *_staged_constraints(coll)):
+        subject = f"The constraint `{index_text(index)}` of `{coll.name}`"
+        if index.status is IndexStatus.BUILDING:
+            raise QueryError(
+                CONSTRAINT_BUILDING,
+                f"{subject} is being built, and cannot detect duplicates yet. Wait for the build.",
+            )
+        if index.status is IndexStatus.FAILED:
+            raise QueryError(
+                "invalid_request",
+                f"{subject} cannot detect duplicates, because its build has failed. Repair or "
+                "remove the constraint, and run the import again.",
+            )
+
+
+def _staged_constraints(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]:
+    """Return the constraints of the staged schema that have an index of their own."""
+    return coll.staged.constraints if coll.staged else ()
 
 
 def _require_unchanged_file(view: View, coll: CollectionDefinition, batch: BatchImport) -> None:
@@ -157,6 +198,7 @@ class _BatchWriter:
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
+        self.duplicates = set[Duplicate]()
 
     def add(self, position: int, line: bytes) -> None:
         self.notes.position = position
@@ -181,6 +223,7 @@ class _BatchWriter:
             result.deleted += 1
         elif not self._is_credential:
             result.dangling += self._has_lost_reference(existing, record)
+            self._find_duplicates(existing)
         elif existing.data["document"] != record.fields["document"]:
             # The record is counted again. A receipt has only the sums of the earlier outcomes.
             if result.repeated:
@@ -189,6 +232,12 @@ class _BatchWriter:
             else:
                 result.existing -= 1
             self.add(position, line)
+
+    def _find_duplicates(self, document: Document) -> None:
+        with suppress(QueryError):  # A document whose terms cannot be computed has no entry.
+            for index, other in self._view.duplicates_of(self._definition, document):
+                first, second = sorted((document.id, other))
+                self.duplicates.add(Duplicate(index_text(index), (str(first), str(second))))
 
     def _has_expired(self, record: Record) -> bool:
         return record.ttl is not None and record.ttl.nanos <= self._view.snapshot_ts * 1000
@@ -223,6 +272,8 @@ class _BatchWriter:
                 result.dangling += has_lost_reference
                 _require_same(existing, record)
                 result.existing += 1
+                if record.is_exported:
+                    self._find_duplicates(existing)
                 return
         if self._has_expired(record):
             result.expired += 1
@@ -237,6 +288,8 @@ class _BatchWriter:
             raise InvalidRecord(_reason(error)) from None
         if record.id is not None and self._may_have_secrets:
             delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=record.is_exported)
+        if _staged_constraints(self._definition) and (written := view.get(coll, doc_id)):
+            self._find_duplicates(written)  # They refuse no write until the schema is committed.
         self.has_generated_ids |= record.id is None
         result.imported += 1
         if ttl is not None:
@@ -261,6 +314,7 @@ class _BatchWriter:
             if self._is_credential:
                 raise QueryError(error.code, "Its document already has a credential.") from None
             self._view.put_imported(definition, document, enforce_unique=False)
+            self._find_duplicates(document)
             for paths, _ in error.constraint_failures:
                 terms = ", ".join(f".{path_text(path)}" for path in paths)
                 self.decoder.values.notes.append((NoteKind.DUPLICATE, f"[{terms}]"))

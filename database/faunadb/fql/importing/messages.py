@@ -16,6 +16,7 @@ EXAMPLES_MAX = 5  # per note
 NOTES_MAX = 200  # Further notes are merged by kind and lose their subject.
 CREDENTIALS = "Credential"
 FILE_CHANGED = "file_changed"  # an error code
+CONSTRAINT_BUILDING = "constraint_building"  # an error code
 
 # "snapshot" and "query" records are exported documents in any format, and those of "query" may
 # include computed fields. "json" and "csv" records are plain rows, and those of "csv" hold strings.
@@ -136,6 +137,13 @@ class SchemaResult(msgspec.Struct, frozen=True):
     notes: list[Note]
 
 
+class Duplicate(msgspec.Struct, frozen=True, order=True):
+    """Two documents that share a value of a unique constraint. The lower ID is the first."""
+
+    constraint: str
+    ids: tuple[str, str]
+
+
 class BatchResult(msgspec.Struct):
     """The outcome of the first `consumed` records. The client sends the rest as another batch.
 
@@ -147,6 +155,8 @@ class BatchResult(msgspec.Struct):
       client must create them and send the batch again.
     - `deleted` exported documents existed after an earlier request with this batch, and are gone.
     - `dangling` documents exist, but refer to a deleted collection where their record does not.
+    - `duplicates` involve the documents of this batch, and exist now. A member of version 0.4.0
+      reports None, and has only a note about those that the batch has created.
     """
 
     consumed: int = 0
@@ -161,6 +171,7 @@ class BatchResult(msgspec.Struct):
     missing_collections: list[str] = []
     deleted: int = 0
     dangling: int = 0
+    duplicates: list[Duplicate] | None = None
 
 
 class InvalidRecord(Exception):

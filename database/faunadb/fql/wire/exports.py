@@ -64,6 +64,7 @@ class ExportStart(msgspec.Struct, frozen=True):
     """The content of a snapshot. `collections` begins with those whose history ends first.
 
     A member of version 0.3.0 reports neither `children` nor the `audience` of the access providers.
+    `mode` is the database's own, without those of its ancestors. Version 0.4.0 does not report it.
     """
 
     snapshot: ExportSnapshot
@@ -72,6 +73,7 @@ class ExportStart(msgspec.Struct, frozen=True):
     typechecked: bool
     children: tuple[ExportedChild, ...] | None = None
     audience: str = ""
+    mode: str | None = None
 
 
 class ExportDetails(msgspec.Struct, frozen=True):

@@ -45,6 +45,7 @@ from faunadb.fql.wire.exports import (
 from faunadb.fql.wire.result import ModuleResult, ReferenceResult
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
+from faunadb.model.limits import mode_on_path
 from faunadb.model.schema import CREDENTIALS, DATABASES, Bound, Document, database_path
 from faunadb.model.times import format_nanos
 from faunadb.model.values import Ref
@@ -144,6 +145,7 @@ def _start(rt: Runtime, current: QueryView, snapshot: ExportSnapshot) -> ExportS
         rt.context.typechecked,
         children,
         audience(current),
+        mode_on_path(current.ancestors[-1:]),
     )
 
 

@@ -8,7 +8,7 @@ Note: only the entries that a write adds are checked. Duplicates that are older 
 can therefore still be updated.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import IndexDefinition
@@ -40,7 +40,7 @@ def check_unique(
                 buffer.own.get(prefix, stored[prefix]).raw, buffer.ts
             ):
                 continue
-            if _is_taken(prefix[: -keys.ID_BYTES], doc_id, buffer):
+            if _other_holder(prefix, doc_id, buffer) is not None:
                 paths = tuple(path.parts for path in index.terms)
                 failures.append((paths, "Failed unique constraint"))
                 break
@@ -50,8 +50,17 @@ def check_unique(
         )
 
 
-def _is_taken(head: bytes, doc_id: int, buffer: Buffer) -> bool:
+def other_holders(doc_id: int, entries: Mapping[bytes, Entry], buffer: Buffer) -> Iterator[int]:
+    """Yield the ID of another live document for each of the unique `entries` that is shared."""
+    for prefix, entry in entries.items():
+        if not entry.is_unlisted and (other := _other_holder(prefix, doc_id, buffer)) is not None:
+            yield other
+
+
+def _other_holder(prefix: bytes, doc_id: int, buffer: Buffer) -> int | None:
+    head = prefix[: -keys.ID_BYTES]
     end = keys.successor(head)
-    return not buffer.lacks_terms(head, end) and any(
-        keys.entry_doc_id(found.prefix) != doc_id for found in buffer.live(head, end)
-    )
+    if buffer.lacks_terms(head, end):
+        return None
+    holders = (keys.entry_doc_id(found.prefix) for found in buffer.live(head, end))
+    return next((holder for holder in holders if holder != doc_id), None)

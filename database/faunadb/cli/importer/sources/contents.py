@@ -25,6 +25,7 @@ from faunadb.fql.importing.messages import CREDENTIALS, ColumnType, Origin
 from faunadb.fql.importing.notations import TimeReader
 from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.fql.wire.exports import FORMAT_VERSION, INCOMPLETE_FILE, DatabaseDefinition
+from faunadb.model.limits import DISABLED, READ_ONLY
 
 SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
 DESCRIBED_FILES_MAX = 3
@@ -67,6 +68,8 @@ class Source:
     warnings: list[str] = field(default_factory=list)
     typechecked: bool | None = None  # None if no manifest has the setting, as in Fauna's exports
     audience: str = ""  # of the exported access providers, if the manifest has it
+    mode: str | None = None
+    snapshot_ts: str = ""  # identifies an export of `faunadb export`
     databases: dict[str, DatabaseDefinition] = field(default_factory=dict)  # listed, by folder
     children: list[tuple[DatabaseDefinition, "Source"]] = field(default_factory=list)  # found
 
@@ -322,7 +325,7 @@ def _check_manifests(source: Source, manifests: list[dict[str, Any]], *, with_sc
 
 
 def _read_own_manifest(source: Source, manifests: list[dict[str, Any]]) -> None:
-    """Take the audience and the child databases from the manifest of `faunadb export`."""
+    """Take the audience, the mode and the children from the manifest of `faunadb export`."""
     if not manifests:
         return
     if len(manifests) > 1:  # The children of one database have the same time.
@@ -335,6 +338,10 @@ def _read_own_manifest(source: Source, manifests: list[dict[str, Any]]) -> None:
         )
         return
     source.audience = str(manifest.get("audience", ""))
+    source.snapshot_ts = str(manifest.get("snapshot_ts", ""))
+    source.mode = manifest.get("mode")
+    if source.mode not in (None, READ_ONLY, DISABLED):
+        raise ImportFailed(f"`mode` in the manifest must be {READ_ONLY} or {DISABLED}; correct it")
     try:
         source.databases = msgspec.convert(manifest["databases"], dict[str, DatabaseDefinition])
     except msgspec.ValidationError as error:

@@ -42,11 +42,14 @@ def test_duplicates_are_imported_and_reported(importer, folder):
     push(store, {"main.fsl": "collection Tool { unique [.label] }"})
     store.data('Tool.create({id: "1", label: "saw"})')
 
-    result = importer.run(write_export(folder, {"Tool": [tagged("Tool", 2, label="saw")]}))
+    result = importer.run(
+        write_export(folder, {"Tool": [tagged("Tool", 2, label="saw")]}), status=3
+    )
 
     assert ["1", "2"] == store.data('Tool.where(.label == "saw").map(.id).toArray()')
     assert "1 duplicate in the unique constraint [.label]" in result.stdout
     assert "Tool_00_000000.jsonl:1" in result.stdout
+    assert "`unique [.label]`: 1 and 2." in result.stdout
     store.data('Tool("1")!.delete()')
     assert "constraint_failure" == store.error('Tool.create({label: "saw"})')
 

@@ -239,7 +239,8 @@ def test_malformed_request_is_refused(importer, body):
 @pytest.mark.parametrize("copies", [1, 2])
 def test_only_an_import_of_duplicates_has_them_counted(importer, folder, copies):
     records = [tagged("A", doc_id, n="same") for doc_id in range(1, copies + 1)]
-    importer.run(write_export(folder, {"A": records}, "collection A { unique [.n] }"))
+    write_export(folder, {"A": records}, "collection A { unique [.n] }")
+    importer.run(folder, status=3 if copies > 1 else 0)
 
     assert (copies > 1) == importer.store.build_step()
 
