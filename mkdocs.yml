@@ -122,6 +122,7 @@ nav:
           - how-to/backup.md
           - how-to/encrypt-backups.md
           - how-to/restore.md
+          - how-to/recover-expired-documents.md
           - how-to/disaster-recovery.md
           - how-to/fencing.md
           - how-to/quorum-loss.md

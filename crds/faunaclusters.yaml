@@ -1898,6 +1898,13 @@ spec:
                   backupID:
                     description: The ID of the backup that was restored.
                     type: string
+                  warnings:
+                    description: >-
+                      The warnings of the restore, such as the number of documents whose `ttl`
+                      has passed since the restored time.
+                    type: array
+                    items:
+                      type: string
               replicas:
                 description: The current number of members.
                 type: integer

@@ -536,8 +536,10 @@ spec:
                 format: int64
               warnings:
                 description: >-
-                  Reasons that the selected point may not be the intended one. A quorum recovery
-                  names each member whose newer log it gives up because its state is damaged.
+                  Reasons that the restored data may not be what you intend. A warning that
+                  begins with `expired_documents` counts the documents whose `ttl` has passed
+                  since the restored time. A quorum recovery names each member whose newer log
+                  it gives up because its state is damaged.
                 type: array
                 items:
                   type: string

@@ -209,6 +209,11 @@ def restore_point_lines(resource: Object) -> Iterator[str]:
             yield f"warning: {warning}"
 
 
+def consent_text(message: str, status: RestoreStatus) -> str:
+    """Return the terms of a restore, followed by the warnings of its validation."""
+    return "\n".join([message, *(f"warning: {warning}" for warning in status.warnings)])
+
+
 def has_ended(resource: Object) -> bool:
     """Return whether a backup or restore has completed or failed."""
     return _phase(resource) in TERMINAL_PHASES

@@ -10,6 +10,30 @@ PROPERTY = (
 
 MUTATIONS = (
     Mutation(
+        name="document that had expired at the restored time counts as lost",
+        file="backup/expired_documents.py",
+        old="sum(map(self._restored_us.__lt__, sample.expiries_us.values()))",
+        new="len(sample.expiries_us)",
+        test="tests/unit/faunadb/backup/test_expired_documents.py"
+        "::test_count_equals_a_model_for_any_history",
+    ),
+    Mutation(
+        name="import with duplicates succeeds",
+        file="cli/importer/run.py",
+        old="    report.problems += report.duplicates.problems()\n",
+        new="",
+        test="tests/unit/faunadb/cli/importer/test_duplicates.py"
+        "::test_duplicate_is_named_although_the_response_was_lost",
+    ),
+    Mutation(
+        name="import closes a database that is in use",
+        file="cli/importer/modes.py",
+        old="_Plan.SET if is_new else _Plan.KEEP",
+        new="_Plan.SET",
+        test="tests/unit/faunadb/cli/importer/test_modes.py"
+        "::test_topmost_database_gets_the_mode_only_if_it_was_empty",
+    ),
+    Mutation(
         name="plaintext backup is accepted although a key is configured",
         file="backup/encrypted_store.py",
         old="        if is_encrypted(block):\n",

@@ -16,7 +16,7 @@ after it. An archive that ends earlier may be missing transactions before the ta
 
 import datetime as dt
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -48,6 +48,7 @@ from faunadb.model.codec import (
     FORMAT_VERSION,
     Payload,
     RaiseFeatureLevel,
+    Transaction,
     decode_payload,
     encode_payload,
     highest_us_in,
@@ -70,6 +71,9 @@ LATER_TIME_ADVICE = (
     "that time is not archived yet, so try again in 10 s, check that the archiver is running, or"
     " give latest as the target time"
 )
+
+Observer = Callable[[Sequence[Transaction]], None]
+"""Receives the transactions of each replayed entry, in log order."""
 
 
 @dataclass(frozen=True)
@@ -140,7 +144,13 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
     return Plan(manifest, target, tuple(path), _highest_archived_us(objects, manifest.cluster_id))
 
 
-def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) -> None:
+def apply(
+    plan: Plan,
+    objects: ObjectStore,
+    kv: KeyValue,
+    progress: Progress,
+    observe: Observer | None = None,
+) -> None:
     """Apply the planned entries to `kv`, which must contain the backup.
 
     Raises `StoreFailed`, or `Corrupt` if the entries are damaged or do not follow the backup.
@@ -154,13 +164,18 @@ def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) ->
             machine.apply(entries)
         except Malformed as error:
             raise Corrupt("archive", f"after entry {index}: {error}") from error
+        if observe is not None:
+            for entry in entries:
+                observe(transactions_in(_payload(entry)))
     min_timestamp_us = max(machine.record.ceiling, plan.min_timestamp_us)
     record = msgspec.structs.replace(machine.record, ceiling=min_timestamp_us)
     with kv.write() as writer:
         writer.put_many([metadata_pair(record)])
 
 
-def predict_end(plan: Plan, objects: ObjectStore, progress: Progress) -> ReplayEnd:
+def predict_end(
+    plan: Plan, objects: ObjectStore, progress: Progress, observe: Observer = lambda _: None
+) -> ReplayEnd:
     """Return where `apply` would end, by reading the segments without applying them."""
     manifest = plan.manifest
     point = ReplayEnd(manifest.term, manifest.index, manifest.last_ts)
@@ -169,7 +184,9 @@ def predict_end(plan: Plan, objects: ObjectStore, progress: Progress) -> ReplayE
         for payload in map(_payload, entries):
             if isinstance(payload, RaiseFeatureLevel):
                 check_feature_level(payload.level, FEATURE_LEVEL)
-            last_ts = max([last_ts, *(each.ts for each in transactions_in(payload))])
+            transactions = transactions_in(payload)
+            observe(transactions)
+            last_ts = max([last_ts, *(each.ts for each in transactions)])
         point = ReplayEnd(entries[-1].term, entries[-1].index, last_ts)
     return point
 

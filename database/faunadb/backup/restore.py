@@ -105,7 +105,7 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     is_standby: bool = False  # the cluster goes on to follow the archive that it was restored from
 
 
-class RestoreResult(msgspec.Struct, frozen=True):
+class RestoreResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of a restore, as stored in RESTORED. `state_hash` is the recomputed hash."""
 
     options: RestoreOptions
@@ -116,6 +116,7 @@ class RestoreResult(msgspec.Struct, frozen=True):
     ceiling: int
     state_hash: str
     expected_state_hash: str
+    warnings: tuple[str, ...] = ()  # about the restored data
 
 
 class DirectoryTaken(Exception):
@@ -182,11 +183,13 @@ class Restorer:
         base: Iterable[list[Pair]],
         replay: Replay | None = None,
         settle: Settle = lambda _: Role(),
+        warnings: Callable[[], tuple[str, ...]] = tuple,
     ) -> RestoreResult:
         """Restore the key-value pairs in `base`, and apply `replay` if it is given.
 
         Without `settle`, the result is an independent primary, unless it is seeded as a standby.
-        The directory becomes a member only in the last step. Raises `Corrupt` or OSError.
+        `warnings` is called after the replay, and its result is stored for a retry. The directory
+        becomes a member only in the last step. Raises `Corrupt` or OSError.
         """
         check_feature_level(manifest.feature_level, FEATURE_LEVEL)
         self._begin()
@@ -217,6 +220,7 @@ class Restorer:
             ceiling=metadata.ceiling,
             state_hash=state_hash.hex(),
             expected_state_hash=metadata.state_hash.hex(),
+            warnings=warnings(),
         )
         replace_atomically(self._files, "", RESTORED, encode_marker(_MAGIC_RESULT, result))
         write_identity(self._files, identity, self._created_us)

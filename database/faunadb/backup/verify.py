@@ -37,6 +37,9 @@ from faunadb.backup.stores.object_store import (
     record_damage,
 )
 from faunadb.errors import Corrupt
+from faunadb.store.keyspace import keys
+
+_DOCUMENTS_END = keys.successor(keys.DOCUMENTS)
 
 
 def find_manifest(
@@ -80,12 +83,27 @@ def decode_backup_manifest(block: bytes | memoryview, cluster_id: str, backup_id
     return manifest
 
 
-def read_back(objects: ObjectStore, manifest: Manifest, progress: Progress) -> None:
-    """Download every part and check it against the manifest. Raises `Corrupt` on a mismatch."""
+def read_back(
+    objects: ObjectStore,
+    manifest: Manifest,
+    progress: Progress,
+    on_documents: Callable[[list[Pair]], None] | None = None,
+) -> None:
+    """Download every part and check it against the manifest. Raises `Corrupt` on a mismatch.
+
+    `on_documents` receives the sorted batches up to the last one that has documents.
+    """
     progress.stage("verify", manifest.stored_bytes(), parts=len(manifest.parts))
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
-        check_part(part, _fetch(objects, folder, part), folder)
+        if on_documents is None:
+            check_part(part, _fetch(objects, folder, part), folder)
+        else:
+            for pairs in read_part(part, _fetch(objects, folder, part), folder):
+                on_documents(pairs)
+                if pairs[-1][0] >= _DOCUMENTS_END:
+                    on_documents = None
+                    break
         progress.advance(part.stored_bytes)
 
 

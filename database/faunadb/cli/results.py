@@ -169,7 +169,7 @@ class RestoredResult(Struct, frozen=True):
     from_cluster: str | UnsetType = UNSET
     from_incarnation: int | UnsetType = UNSET
     subfolder: str | UnsetType = UNSET
-    warnings: tuple[str, ...] | UnsetType = UNSET
+    warnings: tuple[str, ...] | UnsetType = UNSET  # Every attempt reports expired documents.
 
 
 class DatabaseRestoreResult(Struct, frozen=True):

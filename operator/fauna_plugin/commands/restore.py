@@ -218,9 +218,10 @@ def _confirm_restore(kubectl: Kubectl, name: str) -> bool:
         return output.has_ended(resource) or bool(stored_status(resource, RestoreStatus).consent)
 
     resource = wait_with_progress(lambda: kubectl.get(RESTORE, name), is_decided)
-    consent = stored_status(resource, RestoreStatus).consent
+    status = stored_status(resource, RestoreStatus)
+    consent = status.consent
     if consent is None or output.has_ended(resource):
         return False
-    click.echo(consent.message, err=True)
+    click.echo(output.consent_text(consent.message, status), err=True)
     kubectl.set_spec(RESTORE, name, {"confirm": consent.code})
     return True

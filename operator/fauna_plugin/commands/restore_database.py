@@ -139,7 +139,7 @@ def start_load(kubectl: Kubectl, name: str, *, may_replace: bool) -> Object:
     status = stored_status(resource, RestoreStatus)
     is_asking = status.phase == RestorePhase.AWAITING_CONSENT and "confirm" not in resource["spec"]
     if is_asking and status.consent is not None:
-        click.echo(status.consent.message, err=True)
+        click.echo(output.consent_text(status.consent.message, status), err=True)
         if not may_replace:
             kubectl.text("delete", RESTORE, name)
             raise Refused("The database was not replaced. To replace it, add --accept-data-loss.")

@@ -183,6 +183,14 @@ def test_guide_to_restoring_one_database(tmp_path: Path) -> None:
     assert '"state": "published"' in output
 
 
+def test_expired_documents_guide(tmp_path: Path) -> None:
+    """The dry run counts an order from the backup and one from the log, and both come back."""
+    output = run_page("how-to/recover-expired-documents.md", tmp_path)
+
+    assert "the ttl of 2 documents has passed" in output
+    assert '"cup and pot"' in output
+
+
 def test_standby_guide(tmp_path: Path) -> None:
     """Every acknowledged write survives a switchover and a failover in the other direction."""
     output = run_page("how-to/standby-without-kubernetes.md", tmp_path)

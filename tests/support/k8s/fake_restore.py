@@ -93,6 +93,8 @@ class RestoreEnvironment(ClusterEnvironment):
     seconds: float = 0.0
     newest_backup: str = "b1"  # the backup that a Job selects
     newest_subfolder: str = ""  # the folder of the store in which it finds that backup
+    dry_run_warnings: tuple[str, ...] = ()
+    restore_warnings: tuple[str, ...] = ()
     job_fails: bool = False
     confirms_restores: bool = True  # the user sets `spec.confirm` as soon as a code is offered
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
@@ -125,11 +127,16 @@ class RestoreEnvironment(ClusterEnvironment):
             "backup_id": self.newest_backup,
         }
         if "--dry-run" not in pod["spec"]["containers"][0]["args"]:
-            return example("restore by ID", **point, state_hash="ab")
+            result = example("restore by ID", **point, state_hash="ab")
+            return result | ({"warnings": self.restore_warnings} if self.restore_warnings else {})
         is_latest = _arguments(pod).get("--target-time", "latest") == "latest"
         target = RESTORED_LAST if is_latest else None
         return example(
-            "dry run by ID", **point, target_index=target, subfolder=self.newest_subfolder
+            "dry run by ID",
+            **point,
+            warnings=self.dry_run_warnings,
+            target_index=target,
+            subfolder=self.newest_subfolder,
         )
 
     async def replace_status(self, resource: Manifest) -> Manifest:

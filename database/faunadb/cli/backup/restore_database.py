@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from posixpath import dirname
-from typing import Any
+from typing import Any, NamedTuple
 
 from faunadb.backup import replay, verify
 from faunadb.backup.archive.log_source import LogSource, MemberFailed
@@ -28,12 +28,14 @@ from faunadb.backup.database.source import (
     find_database,
     similar_paths,
 )
+from faunadb.backup.expired_documents import ExpiredDocuments
 from faunadb.backup.manifest import check_cluster_id
 from faunadb.backup.progress import LogEvent
 from faunadb.backup.restore import load_backup
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.run import (
+    count_expired,
     parse_target,
     require_manifest,
     restore_query,
@@ -69,6 +71,13 @@ _DETACHED = (
     "the references in `data` of the Database document belonged to the source's parent, and now "
     "name a deleted collection; set them again"
 )
+
+
+class _Copy(NamedTuple):
+    """A verified copy of the source cluster."""
+
+    reader: BulkReader
+    expired: ExpiredDocuments
 
 
 class _Leader:
@@ -183,11 +192,11 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     if earlier is not None and earlier.is_published:
         return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
     if earlier is not None and options["move_at"]:  # The source may have been reopened meanwhile.
-        with _scratch_copy(context, _select(context, options), options) as reader:
-            _checked_source(reader, options)
+        with _scratch_copy(context, _select(context, options), options) as copy:
+            _checked_source(copy.reader, options)
     point = _select(context, options) if earlier is None else _point_of(context, earlier.origin)
-    with _scratch_copy(context, point, options) as reader:
-        tree, plan = _plan(context, options, point, reader, earlier)
+    with _scratch_copy(context, point, options) as copy:
+        tree, plan = _plan(context, options, point, copy, earlier)
         if options["dry_run"]:
             load = leader.send(Begin(plan, is_dry_run=True))
         else:
@@ -230,8 +239,8 @@ def _is_same_point(context: BackupContext, origin: Origin, options: Options) -> 
         return False
     # A time after the last transaction of the store is recorded as a log index. Only the log shows
     # whether another transaction precedes the requested time.
-    with _scratch_copy(context, _select(context, options), options) as reader:
-        return describe(reader).last_ts == origin.txn_ts
+    with _scratch_copy(context, _select(context, options), options) as copy:
+        return describe(copy.reader).last_ts == origin.txn_ts
 
 
 def _load(
@@ -287,34 +296,35 @@ def _point_of(context: BackupContext, origin: Origin) -> RestorePoint:
 
 
 @contextmanager
-def _scratch_copy(
-    context: BackupContext, point: RestorePoint, options: Options
-) -> Iterator[BulkReader]:
+def _scratch_copy(context: BackupContext, point: RestorePoint, options: Options) -> Iterator[_Copy]:
     """Yield a verified copy of the source cluster at `point`."""
     objects = Subfolder(context.objects, point.subfolder)
     manifest = point.manifest
     plan = replay.make_plan(objects, manifest, point.target)
+    expired = count_expired(manifest, point.target)
     with scratch_state(options["scratch_dir"]) as engine:
-        load_backup(engine, manifest, verify.base_pairs(objects, manifest, context.progress))
-        replay.apply(plan, objects, engine, context.progress)
+        base = verify.base_pairs(objects, manifest, context.progress)
+        load_backup(engine, manifest, expired.observe(base))
+        replay.apply(plan, objects, engine, context.progress, expired.add_transactions)
         context.progress.stage("verify_state")
         verify_state(engine)
         with engine.read_in_bulk() as reader:
-            yield reader
+            yield _Copy(reader, expired)
 
 
 def _plan(
     context: BackupContext,
     options: Options,
     point: RestorePoint,
-    reader: BulkReader,
+    copy: _Copy,
     earlier: Load | None,
 ) -> tuple[SourceTree, Plan]:
     path = options["from_database"]
+    reader, expired = copy
     record = describe(reader)
     number, fields = _checked_source(reader, options)
     manifest = point.manifest
-    warnings = point.warnings
+    warnings = point.warnings + expired.warnings(number)
     is_same_cluster = manifest.cluster_id == options["cluster_id"]
     keeps_parent = is_same_cluster and dirname(path) == dirname(options["database"])
     inherits_data = not options["replace"] and "data" not in options["settings"]

@@ -40,6 +40,8 @@ from faunadb.backup.create import (
     verify_backup,
 )
 from faunadb.backup.encrypted_store import EncryptedStore, root_name_of
+from faunadb.backup.expired_documents import ExpiredDocuments
+from faunadb.backup.parts import Pair
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import (
     DirectoryTaken,
@@ -90,6 +92,8 @@ from faunadb.server.process.memory import configure_collector, configure_malloc
 from faunadb.server.process.system import SystemRandom
 
 Result = TypeVar("Result", bound=Struct | dict[str, Any])
+# Returns the `on_documents` of `verify.read_back` for each point that is tried.
+Inspect = Callable[[RestorePoint], Callable[[list[Pair]], None] | None]
 
 LATEST = "latest"
 USAGE_ERRORS = ("no_match", "ambiguous_cluster", "data_loss")
@@ -410,7 +414,9 @@ def restore_query(options: dict[str, Any]) -> RestoreQuery | None:
     )
 
 
-def select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
+def select_point(
+    context: BackupContext, options: dict[str, Any], inspect: Inspect = lambda _: None
+) -> RestorePoint:
     """Return the target to restore, and the full manifest of a backup that was read back.
 
     Raises `TargetUnreachable` or `Corrupt`.
@@ -423,22 +429,27 @@ def select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoin
             advice = "restore another one, or recover it with faunadb backup keep"
             why = f"backup {ids[1]} has expired and will be deleted; {advice}"
             fail(1, "no_backup", why, is_permanent=True)
-        verify.read_back(context.objects, found, context.progress)
-        return RestorePoint(found, options["target"])
+        point = RestorePoint(found, options["target"])
+        verify.read_back(context.objects, found, context.progress, inspect(point))
+        return point
     context.progress.stage("list_backups")
     catalog = read_catalog(context.objects, query.cluster_id)
     if options["standby"]:
         until_us = time.time_ns() // 1000 - options["delay"] * 1_000_000
         catalog = seed_catalog(catalog, options["cluster_id"], until_us if options["delay"] else 0)
-    return _select_readable(context, catalog, query, options["manifest_sha256"])
+    return _select_readable(context, catalog, query, options["manifest_sha256"], inspect)
 
 
 def _select_readable(
-    context: BackupContext, catalog: Catalog, query: RestoreQuery, sha256: str = ""
+    context: BackupContext,
+    catalog: Catalog,
+    query: RestoreQuery,
+    sha256: str = "",
+    inspect: Inspect = lambda _: None,
 ) -> RestorePoint:
     """Select a point, skipping the backups that turn out to be damaged when they are read."""
     point = select(catalog, query)
-    while isinstance(checked := _read_back(context, point, sha256), Corrupt):
+    while isinstance(checked := _read_back(context, point, sha256, inspect), Corrupt):
         context.progress.stage("backup_skipped", error=checked.detail)
         catalog = catalog.without(point.manifest, f"damaged: {checked.detail}")
         try:
@@ -468,7 +479,7 @@ def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestoreP
 
 
 def _read_back(
-    context: BackupContext, point: RestorePoint, sha256: str
+    context: BackupContext, point: RestorePoint, sha256: str, inspect: Inspect
 ) -> manifest.Manifest | Corrupt:
     """Read a backup back, and return its full manifest, or the error if a part is damaged.
 
@@ -478,7 +489,7 @@ def _read_back(
     # Without a key, the catalog has only the summary of an encrypted manifest.
     found = require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
     try:
-        verify.read_back(objects, found, context.progress)
+        verify.read_back(objects, found, context.progress, inspect(point))
     except Refused:
         raise
     except Corrupt as damage:
@@ -551,20 +562,35 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> RestoredResult:
             context.progress.stage(
                 "restore_exists", message="this restore has already completed in the data directory"
             )
-            return _restore_result(restored)
+            return _restore_result(restored, {})
         objects = Subfolder(context.objects, restore_options.subfolder)
         ids = restore_options.from_cluster_id, restore_options.backup_id
         manifest = require_manifest(objects, *ids, options["manifest_sha256"])
         target = replay.Target.parse(restore_options.target)
         plan = replay.make_plan(objects, manifest, target)
-        base = verify.base_pairs(objects, manifest, context.progress)
+        expired = count_expired(manifest, target)
+        base = expired.observe(verify.base_pairs(objects, manifest, context.progress))
         settle = partial(_settle_role, context, options, manifest, restore_options.subfolder)
         restored = restorer.run(
-            manifest, base, lambda kv: replay.apply(plan, objects, kv, context.progress), settle
+            manifest,
+            base,
+            lambda kv: replay.apply(plan, objects, kv, context.progress, expired.add_transactions),
+            settle,
+            partial(_expiry_warnings, expired, options),
         )
-        return replace(_restore_result(restored), **fields)
+        return _restore_result(restored, fields)
     finally:
         files.close()
+
+
+def count_expired(backup: manifest.Manifest, target: replay.Target) -> ExpiredDocuments:
+    """Begin the count of the documents that have expired between a restored point and now."""
+    return ExpiredDocuments(backup, target, time.time_ns() // 1000)
+
+
+def _expiry_warnings(expired: ExpiredDocuments, options: dict[str, Any]) -> tuple[str, ...]:
+    """A standby loses no document, because it reads at the time of the data that it has."""
+    return () if options["standby"] else expired.warnings()
 
 
 def _settle_role(
@@ -599,14 +625,23 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
     Reads every object that the restore needs, because the operator stops the members after a dry
     run. Raises `Corrupt`.
     """
-    selected = select_point(context, options)
+    expired: ExpiredDocuments | None = None
+
+    def inspect(candidate: RestorePoint) -> Callable[[list[Pair]], None]:
+        nonlocal expired
+        expired = count_expired(candidate.manifest, candidate.target)
+        return expired.add_sorted
+
+    selected = select_point(context, options, inspect)
+    assert expired is not None, "the selected backup was the last one to be read"
     objects = Subfolder(context.objects, selected.subfolder)
     manifest = selected.manifest
     plan = replay.make_plan(objects, manifest, selected.target)
-    point = replay.predict_end(plan, objects, context.progress)
+    point = replay.predict_end(plan, objects, context.progress, expired.add_transactions)
+    warnings = selected.warnings + _expiry_warnings(expired, options)
     return DryRunResult(
         dry_run=True,
-        **_source_fields(selected),
+        **_source_fields(selected._replace(warnings=warnings)),
         cluster_id=options["cluster_id"],
         incarnation=options["incarnation"],
         member_id=options["member_id"],
@@ -622,8 +657,11 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
     )
 
 
-def _restore_result(restored: RestoreResult) -> RestoredResult:
-    return RestoredResult(
+def _restore_result(restored: RestoreResult, selection: dict[str, Any]) -> RestoredResult:
+    """Summarize a restore. `selection` has the `_source_fields`, if this attempt chose them."""
+    if restored.warnings:
+        selection = selection | {"warnings": selection.get("warnings", ()) + restored.warnings}
+    result = RestoredResult(
         from_cluster_id=restored.options.from_cluster_id,
         backup_id=restored.options.backup_id,
         cluster_id=restored.options.cluster_id.hex(),
@@ -638,6 +676,7 @@ def _restore_result(restored: RestoreResult) -> RestoredResult:
         expected_state_hash=restored.expected_state_hash,
         lost_after_index=restored.index,
     )
+    return replace(result, **selection)
 
 
 def require_manifest(

@@ -37,9 +37,7 @@ _IMPORTED = 3
 _IMPORTED_UNTIL = 4
 NO_TTL = 1  # The bit that is set in the tag of a live version without a TTL.
 COMPRESSED = 8  # The bit that is set in the tag of a compressed version. It is the highest one.
-_TTL_TAGS = frozenset(
-    tag | bit for tag in (_LIVE_UNTIL, _IMPORTED_UNTIL) for bit in (0, COMPRESSED)
-)
+TTL_TAGS = frozenset(tag | bit for tag in (_LIVE_UNTIL, _IMPORTED_UNTIL) for bit in (0, COMPRESSED))
 VERSION_BYTES_MAX = 8 * 1024 * 1024  # Uncompressed.
 COMPRESSED_FROM_BYTES = 1024  # A smaller version would save little and be slower to read.
 _COMPRESSED_SHARE_MAX = 0.7  # A smaller saving, such as that of Base64, is not worth the time.
@@ -98,7 +96,7 @@ def as_version(pair: Pair) -> Version:
 
 def expiry_us(raw: bytes) -> int | None:
     """Return the first microsecond at which a version has expired, or None if it has no TTL."""
-    if not raw or raw[0] not in _TTL_TAGS:
+    if not raw or raw[0] not in TTL_TAGS:
         return None
     try:
         seconds, nanos = _TTL.unpack_from(raw, 1)
@@ -109,7 +107,7 @@ def expiry_us(raw: bytes) -> int | None:
 
 def decode_ttl(raw: bytes) -> Time | None:
     """Return the expiry time of a version, or None. Raises `Malformed` if it is truncated."""
-    if not raw or raw[0] not in _TTL_TAGS:
+    if not raw or raw[0] not in TTL_TAGS:
         return None
     try:
         seconds, nanos = _TTL.unpack_from(raw, 1)

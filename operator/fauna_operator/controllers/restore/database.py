@@ -35,7 +35,7 @@ from fauna_operator.model.certificates import LOAD
 from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.restores import RestoreChanges, RestoreRequest, awaiting_consent
-from fauna_operator.model.results.jobs import DatabaseRestoreResult
+from fauna_operator.model.results.jobs import DatabaseRestoreResult, updated_warnings
 from fauna_operator.model.tenant_ownership import OWNER, namespace_of
 from fauna_operator.render.restores import LoadJobSpec, load_job
 
@@ -150,7 +150,7 @@ def _reported(request: RestoreRequest, result: DatabaseRestoreResult) -> Restore
     return {
         "restored_index": result.index or status.restored_index,
         "restored_time": exact_iso(result.txn_ts) if result.txn_ts else status.restored_time,
-        "warnings": result.warnings or status.warnings,
+        "warnings": updated_warnings(status.warnings, result.warnings),
         "database": msgspec.structs.replace(
             recorded,
             id=result.global_id,

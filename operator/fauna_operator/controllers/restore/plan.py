@@ -58,7 +58,7 @@ from fauna_operator.model.restores import (
     RestoreRequest,
     awaiting_consent,
 )
-from fauna_operator.model.results.jobs import ValidationResult
+from fauna_operator.model.results.jobs import ValidationResult, updated_warnings
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.restores import (
     RestoreJobSpec,
@@ -411,10 +411,13 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     if request.database_path and (step := database.report(request, observed, job, now)):
         return step
     result = job.result(ValidationResult)
+    warnings = updated_warnings(request.status.warnings, result.warnings)
     if needs_consent(request):
-        return _offer_consent(request, observed, result, now)
+        consent = _consent_offer(request, observed, result, now)
+        return update_status(request, now, **(consent | {"warnings": warnings}))
     if not request.spec.dry_run:
-        return update_status(request, now, **_phase_after_validation(request))
+        changes = _phase_after_validation(request)
+        return update_status(request, now, **(changes | {"warnings": warnings}))
     index = result.index
     micros = result.txn_ts
     loss = request.possible_loss(micros, now)
@@ -426,13 +429,14 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         restored_index=index,
         restored_time=iso(micros / 1e6) if micros else "",
         possible_data_loss=loss,
+        warnings=warnings,
     )
 
 
-def _offer_consent(
+def _consent_offer(
     request: RestoreRequest, observed: Observation, result: ValidationResult, now: float
-) -> Step:
-    """Report what the validated backup would replace, and offer the code that allows it."""
+) -> RestoreChanges:
+    """Return the status fields that state what would be replaced, and the code that allows it."""
     target = observed.target
     source = request.status.source
     assert target is not None, "an in-place restore has a target after Pending"
@@ -452,7 +456,7 @@ def _offer_consent(
     if request.spec.source.standby:
         terms += " It will be a read-only standby."
     subject = request.subject(*target.situation)
-    return update_status(request, now, **awaiting_consent(subject, loss, terms, now))
+    return awaiting_consent(subject, loss, terms, now)
 
 
 def _await_consent(request: RestoreRequest, observed: Observation, now: float) -> Step:
@@ -569,6 +573,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         "new_incarnation": int(target.status.get("incarnation", 1)),
         "restored_index": int(restored.get("index", 0)),
         "state_hash": str(restored.get("stateHash", "")),
+        "warnings": updated_warnings(request.status.warnings, restored.get("warnings", ())),
     }
     if ready.get("status") == "True":
         changes |= {"phase": RestorePhase.COMPLETED, "message": "the cluster is ready"}

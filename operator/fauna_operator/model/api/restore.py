@@ -342,8 +342,9 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     normally not set for a target time, which can lie within a log entry."""
 
     warnings: tuple[str, ...] = ()
-    """Reasons that the selected point may not be the intended one. A quorum recovery names each
-    member whose newer log it gives up because its state is damaged."""
+    """Reasons that the restored data may not be what you intend. A warning that begins with
+    `expired_documents` counts the documents whose `ttl` has passed since the restored time. A
+    quorum recovery names each member whose newer log it gives up because its state is damaged."""
 
     survivor: str = ""
     """The name of the member that was chosen for a quorum recovery."""

@@ -4,6 +4,7 @@ Note: a result is untrusted, because the user chooses the image and can replace 
 lost with its pod. The defaults of a Job's result therefore describe one that is not available.
 """
 
+from collections.abc import Sequence
 from typing import Any, TypeVar
 
 import msgspec
@@ -68,6 +69,7 @@ class RestoreResult(msgspec.Struct, frozen=True):
     term: int = 0
     txn_ts: int = 0  # as in `BackupResult`
     state_hash: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -117,6 +119,16 @@ class PruneResult(msgspec.Struct, frozen=True):
     backups: int
     objects: int
     stored_bytes: int
+
+
+def updated_warnings(earlier: Sequence[str], later: Sequence[str]) -> tuple[str, ...]:
+    """Add the warnings of a later Job. Each replaces an earlier one that has the same code.
+
+    >>> updated_warnings(["a gap", "expired_documents: 1"], ["expired_documents: 2"])
+    ('a gap', 'expired_documents: 2')
+    """
+    codes = {text.partition(": ")[0] for text in later}
+    return (*(text for text in earlier if text.partition(": ")[0] not in codes), *later)
 
 
 def decode_result(line: str, result_type: type[Result]) -> Result:

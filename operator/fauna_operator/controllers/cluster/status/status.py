@@ -166,6 +166,8 @@ def _restore_fields(desired: Desired, observed: Observed) -> ClusterStatus:
             "clusterID": result.from_cluster_id,
             "backupID": result.backup_id,
         }
+        if result.warnings:
+            fields["restored"]["warnings"] = list(result.warnings)
     return fields
 
 

@@ -302,6 +302,10 @@ class RestoredStatus(TypedDict, total=False):
     backupID: str
     """The ID of the backup that was restored."""
 
+    warnings: list[str]
+    """The warnings of the restore, such as the number of documents whose `ttl` has passed since the
+    restored time."""
+
 
 class CopyStatus(TypedDict, total=False):
     """The `snapshot` or `backup` of an entry of `status.members`."""

@@ -40,7 +40,7 @@ from fauna_operator.model.enums import Reason, RestorePhase
 from fauna_operator.model.names import RESTORE
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, RestoreRequest
-from fauna_operator.model.results.jobs import RestoreResult
+from fauna_operator.model.results.jobs import RestoreResult, updated_warnings
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import (
     RestoreJobSpec,
@@ -231,6 +231,7 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
         restored_index=result.index,
         restored_time=iso(result.txn_ts / 1e6) if result.txn_ts else "",
         state_hash=result.state_hash,
+        warnings=updated_warnings(status.warnings, result.warnings),
         possible_data_loss=request.possible_loss(result.txn_ts, view.now),
     )
     return Outcome((*reported.actions, _commit(view, request)))
