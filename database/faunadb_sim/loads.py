@@ -65,9 +65,10 @@ def plan_of(reader: BulkReader, path: str, target: Target) -> tuple[SourceTree, 
     return tree, Plan(target, origin, tree.databases, volume_bytes)
 
 
-def step_query(step: Step, available_bytes: int = 2**60) -> Query:
+def step_query(step: Step, available_bytes: int = 2**60, cluster_id: str = "") -> Query:
     """Return the query that the admin API submits for a step."""
-    return Query(LoadStep(msgspec.msgpack.encode(step), Actor("certificate"), "", available_bytes))
+    body = msgspec.msgpack.encode(step)
+    return Query(LoadStep(body, Actor("certificate"), "", available_bytes, cluster_id))
 
 
 @contextmanager

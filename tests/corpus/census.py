@@ -96,7 +96,8 @@ def _archived_entries(objects: dict[Path, bytes]) -> Iterator[Entry]:
             yield from decode_records(decompress(block))
 
 
-def _backups(objects: dict[Path, bytes]) -> Iterator[list[Pair]]:
+def backups(objects: dict[Path, bytes]) -> Iterator[list[Pair]]:
+    """Yield the pairs of each backup among the result of `stored_objects`."""
     for path in (each for each in objects if each.name == MANIFEST):
         yield [
             pair
@@ -226,7 +227,7 @@ def stored_kinds(data: Path, answers: dict[str, Any]) -> set[str]:
         *(f"log payload {type(each).__name__}" for each in decoded),
         *(f"replayed {type(each).__name__}" for replay in replays for each in replay.changes),
         *(f"file {magic.decode()}" for magic in magic_numbers().intersection(files)),
-        *(kind for pairs in (*_backups(objects), *_states(data)) for kind in _kinds_in(pairs)),
+        *(kind for pairs in (*backups(objects), *_states(data)) for kind in _kinds_in(pairs)),
         *(kind for token in tokens for kind in _kinds_in_token(token_body(token, key))),
     }
 

@@ -14,7 +14,7 @@ MUTATIONS = (
     Mutation(
         name="increment replaces its total",
         file="store/writes/increments.py",
-        old="prefix, incremented(total.raw, increment)",
+        old="prefix, incremented(total, increment)",
         new="prefix, increment",
         test=f"{LEADER}::test_long_writes_to_one_total_do_not_conflict[3]",
     ),

@@ -3,6 +3,7 @@
 from mutation.model import Mutation
 
 LOADS = "tests/unit/faunadb/node/test_loads.py"
+FORGED = "tests/unit/faunadb/node/test_forged_loads.py"
 SNAPSHOT = (
     "tests/unit/faunadb/disk/stream/test_transfer.py"
     "::test_snapshot_during_a_load_has_every_pair_once"
@@ -92,9 +93,9 @@ MUTATIONS = (
     ),
     Mutation(
         name="load accepts keys and tokens",
-        file=STEPS,
-        old="owner >= USER_COLLECTION_MIN or owner in LOADED_COLLECTIONS",
-        new="True",
+        file="node/query/load/pairs.py",
+        old="if not _is_loaded(head[:1], owner):",
+        new="if False:",
         test=f"{LOADS}::test_part_with_an_invalid_key_is_refused",
     ),
     Mutation(
@@ -118,5 +119,51 @@ MUTATIONS = (
         new="        if keeps or replaced:\n",
         test=f"{LOADS}::test_audience_belongs_to_one_database",
         fails_with="LoadRefused",
+    ),
+    Mutation(
+        name="load accepts any definition",
+        file=STEPS,
+        old="DefinitionChecker(self._root).check_part([*part.pairs])",
+        new="pass",
+        test=f"{FORGED}::test_collection_with_the_id_of_a_system_collection_is_refused",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="load accepts any schema",
+        file=STEPS,
+        old="check_schema(parent.reader, number)",
+        new="pass",
+        test=f"{FORGED}::test_index_of_two_collections_is_refused",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="query enters a database that is not a child",
+        file="store/transaction.py",
+        old="if not self._has_child(entry.id):",
+        new="if False:",
+        test=f"{FORGED}::test_query_does_not_enter_a_database_that_is_not_a_child[bank]",
+    ),
+    Mutation(
+        name="backup claims the audience of another tenant",
+        file="fql/auth/access_providers.py",
+        old=" or next(last, None)",
+        new="",
+        test=f"{FORGED}::test_backup_cannot_claim_the_audience_of_another_tenant",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="history removal trusts nested prefixes",
+        file="store/history/mvcc_gc.py",
+        old="len(set(map(len, ordered))) > 1 and",
+        new="False and",
+        test=f"{FORGED}::test_history_removal_passes_keys_that_begin_with_another_prefix",
+    ),
+    Mutation(
+        name="leader trusts a stored total",
+        file="store/indexes/totals.py",
+        old="(Malformed, ArithmeticError, LookupError, TypeError, ValueError)",
+        new="()",
+        test=f"{FORGED}::test_forged_total_counts_as_zero[5]",
+        fails_with="TypeError",
     ),
 )

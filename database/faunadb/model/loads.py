@@ -14,12 +14,14 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import INDEX_MIN, SystemCollection
+from faunadb.model.values import LONG_MAX
 
 LOADS_FEATURE_LEVEL = 2
 LOAD_IDLE_US_MAX = 3600 * 1_000_000  # A load expires this long after its last step.
 PART_PAIRS_MAX = 999  # With the record, a part is small enough to be proposed at once.
 PART_BYTES = 256 * 1024  # Only a part with a single pair is larger.
+ORIGIN_BYTES_MAX = 16 * 1024  # Encoded. Each part writes it again, as a field of the record.
 # The system collections that a load carries as pairs. Secrets are never copied, and the publication
 # writes the definitions of the databases, because they contain numbers.
 LOADED_COLLECTIONS = frozenset(
@@ -37,6 +39,10 @@ LOADED_COLLECTIONS = frozenset(
 # The fields of a `Database` document that a load inherits, and those that a request may set.
 INHERITED_SETTINGS = ("typechecked", "protected", "priority", "limits", "data")
 SETTINGS = (*INHERITED_SETTINGS, "mode")
+FORGED_REMEDY = (
+    "the backup is forged or was written by a faulty program; use `faunadb export` and "
+    "`faunadb import` instead"
+)
 
 Reason = Literal[
     "feature_level",
@@ -53,7 +59,7 @@ Reason = Literal[
     "load_ended",
     "invalid_load",
 ]
-Count = Annotated[int, msgspec.Meta(ge=0)]
+Count = Annotated[int, msgspec.Meta(ge=0, le=LONG_MAX)]
 OperationId = Annotated[str, msgspec.Meta(min_length=1, max_length=128)]
 
 
@@ -111,7 +117,7 @@ class Load(msgspec.Struct, frozen=True):
 class Build(msgspec.Struct, frozen=True):
     """An index build that was running in the source, as in `BuildPosition`."""
 
-    index: Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
+    index: Annotated[int, msgspec.Meta(ge=INDEX_MIN, lt=2**32)]
     place: Count
     documents: Count
     is_searching: bool

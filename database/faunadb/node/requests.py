@@ -279,12 +279,14 @@ class LoadStep(RequestKind, frozen=True, tag=9):
     """An encoded step of a load (`model/loads.py`), from the leader's admin API. It has no handler.
 
     `actor` and `source` are for the audit log. `available_bytes` is that of `DiskReport`.
+    `cluster_id` is that of the leader, in hexadecimal.
     """
 
     body: bytes
     actor: Actor
     source: str
     available_bytes: int
+    cluster_id: str
 
     access = Access.WRITE
     denied_action = ""

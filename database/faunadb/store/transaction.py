@@ -12,7 +12,12 @@ from faunadb.errors import QueryError
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import DATABASES, CollectionDefinition, Document, IndexDefinition, Schema
 from faunadb.model.values import Fields, Time, Value
-from faunadb.store.catalog.databases import NUMBER_MAX, descendant_numbers, path_definitions
+from faunadb.store.catalog.databases import (
+    NUMBER_MAX,
+    descendant_numbers,
+    path_definitions,
+    recorded_ancestors,
+)
 from faunadb.store.catalog.definitions import bump_schema_version
 from faunadb.store.catalog.duplicates import queue_search, searchable_constraints
 from faunadb.store.catalog.loads import LoadWriter
@@ -93,6 +98,8 @@ class QueryView(ReadView):
         """Return a view of the direct child database `name`, or None if there is none."""
         (index,) = DATABASES.indexes
         for entry in self.scan_index(index, DATABASES.id, [name]):
+            if not self._has_child(entry.id):
+                continue
             found = self._buffer.visible(
                 keys.document_prefix(self.schema.scope, DATABASES.id, entry.id)
             )
@@ -102,6 +109,7 @@ class QueryView(ReadView):
 
     def inspect(self, child: Document) -> "QueryView":
         """Return a view for reading a child database while the query stays in this one."""
+        assert self._has_child(child.id), "the definition is that of another database"
         buffer = self._buffer.sharing_reads(child.id)
         return self._enter(child.id, (*self.ancestors, child), buffer)
 
@@ -175,6 +183,10 @@ class QueryView(ReadView):
         view._buffer.take_over_reads(saved)  # noqa: SLF001 - another instance of this class
         view.bytes_read += saved.bytes_read
         return view
+
+    def _has_child(self, number: int) -> bool:
+        """Return whether a database's own record names this one as its parent (safety rule 50)."""
+        return recorded_ancestors(self._buffer, number) == [each.id for each in self.ancestors]
 
     def _enter(
         self, number: int, ancestors: tuple[Document, ...], buffer: Buffer | None = None

@@ -9,6 +9,7 @@ import msgspec
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.backup.database.loader import load_steps
+from faunadb.backup.database.source import reading_source
 from faunadb.model.codec import QueryResponse
 from faunadb.model.loads import Load, LoadRefused, LoadResponse, Step, Target
 from faunadb.node.call import Call
@@ -28,6 +29,7 @@ class Site:
         self.cluster.elect()
         self.cluster.tick(2 * SECONDS)
         self.available_bytes = 2**60
+        self.cluster_id = ""  # Every plan has this one.
 
     @property
     def leader(self) -> Host:
@@ -49,7 +51,7 @@ class Site:
     def submit(self, step: Step) -> list[Any]:
         """Pass a step to the leader as the admin API does, and return a list for its outcome."""
         outcomes: list[Any] = []
-        request = step_query(step, self.available_bytes)
+        request = step_query(step, self.available_bytes, self.cluster_id)
         write = Call(request, deadline_s=self.cluster.now_s + 30)
         write.on_done = lambda _, outcome: outcomes.append(outcome)
         self.leader.member.leadership.write([write])
@@ -65,9 +67,13 @@ class Site:
             raise LoadRefused(response.reason, response.detail)
         return response.load
 
-    def backup(self) -> "Backup":
+    def pairs(self) -> dict[bytes, bytes]:
+        """Return the leader's whole state."""
         self.leader.state.flush()
-        return Backup(pairs_of(self.leader.kv))
+        return pairs_of(self.leader.kv)
+
+    def backup(self) -> "Backup":
+        return Backup(self.pairs())
 
     def advance(self, seconds: int) -> None:
         """Let time pass, and then let history removal sweep the whole state."""
@@ -78,10 +84,9 @@ class Site:
 
     def stored_keys(self, numbers: range) -> list[bytes]:
         """Return the keys of these databases in the leader's store, with their usage counters."""
-        self.leader.state.flush()
         return [
             key
-            for key in pairs_of(self.leader.kv)
+            for key in self.pairs()
             if key[:1] in b"cdis" and int.from_bytes(key[1:5]) in numbers
         ]
 
@@ -119,7 +124,8 @@ class Attempt:
 
     def __init__(self, engine: Any, site: Site, source: str, target: Target) -> None:
         self._site = site
-        self.tree, self.plan = plan_of(engine.read_in_bulk().__enter__(), source, target)
+        with reading_source():
+            self.tree, self.plan = plan_of(engine.read_in_bulk().__enter__(), source, target)
         self.load: Any = None
 
     def steps(self) -> Iterator[Step]:

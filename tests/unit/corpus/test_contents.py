@@ -7,7 +7,14 @@ import pytest
 from corpus import __main__ as command
 from corpus import census
 from corpus.layout import ALL, CURRENT, REWRITE_HINT, Corpus, is_contained
+from faunadb.backup.database.source import find_database
+from faunadb.model.schema import Schema
+from faunadb.node.query.engine import QueryEngine
+from faunadb.node.query.load.definitions import DefinitionChecker, check_schema
+from faunadb.store.catalog.databases import all_databases
+from faunadb.store.keyspace import keys
 from released_versions import ReleasedVersion, released_versions
+from support.disk.history import in_memory
 
 # The kinds that the data cannot contain, with the reason.
 ABSENT = {
@@ -50,3 +57,25 @@ def test_fencing_record_is_read(corpus: Corpus, tmp_path: Path) -> None:
     record = census.read_fencing_record(path, data / "keys")
 
     assert is_contained(corpus.read("answers")["fencing"], record), record
+
+
+@pytest.mark.parametrize("corpus", ALL, ids=str)
+def test_definitions_of_every_backup_can_be_loaded(corpus: Corpus, tmp_path: Path) -> None:
+    objects = dict(census.stored_objects(corpus.unpack("data", tmp_path)))
+    backups = list(census.backups(objects))
+
+    for pairs in backups:
+        engine = in_memory()
+        with engine.write() as writer:
+            writer.put_many(pairs)
+        with engine.read() as reader:
+            root = QueryEngine.view(reader, lambda scope: Schema(scope, 0, {}, {}, {}), 0, int)
+            checker = DefinitionChecker(root)
+            # The root database has most kinds of definition, but only it may bind audiences.
+            checker.check_part([pair for pair in pairs if b"audiences" not in pair[1]])
+            for number, path in all_databases(reader, keys.TS_MAX):
+                check_schema(reader, number)
+                if found := find_database(reader, path[:-1]):
+                    checker.check_database(found[1])
+
+    assert backups

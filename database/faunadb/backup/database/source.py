@@ -7,18 +7,27 @@ Invariant: memory depends on the number of databases, but not on their size.
 """
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from difflib import SequenceMatcher
 from heapq import nlargest
 from typing import Any
 
 from faunadb.disk.ports import BulkReader
 from faunadb.disk.space import volume_bytes_needed
+from faunadb.errors import Malformed
 from faunadb.fql.auth.access_providers import audience_in
 from faunadb.fql.importing.values import DELETED_COLLECTION_ID
 from faunadb.model.codec import encode_value
-from faunadb.model.loads import LOADED_COLLECTIONS, Build, SourceDatabase
+from faunadb.model.loads import (
+    FORGED_REMEDY,
+    LOADED_COLLECTIONS,
+    Build,
+    LoadRefused,
+    SourceDatabase,
+)
 from faunadb.model.schema import ROOT, SystemCollection
 from faunadb.model.values import Ref
+from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.ports import WriteCost
 from faunadb.store.catalog.databases import all_databases, child_databases
 from faunadb.store.catalog.index_builds import queued_builds
@@ -28,10 +37,24 @@ from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.pairs import blocks_before, without_prefixes
 from faunadb.store.keyspace.ports import Reader, stored_bytes
+from faunadb.text import MESSAGE
 
 Fields = dict[str, Any]
 SIMILAR_PATHS_MAX = 3
 _OMITTED = sorted({INTERNAL, *SystemCollection} - LOADED_COLLECTIONS)
+
+
+@contextmanager
+def reading_source() -> Iterator[None]:
+    """Raise `LoadRefused` if the block fails on the records of a state, which may be forged."""
+    try:
+        yield
+    except INTERNAL_ERRORS as error:
+        raise LoadRefused(
+            "invalid_load",
+            f"the source has a record that is not valid ({MESSAGE.cut(repr(error))}); "
+            f"{FORGED_REMEDY}",
+        ) from None
 
 
 def find_database(reader: Reader, path: str) -> tuple[int, Fields] | None:
@@ -79,6 +102,8 @@ class SourceTree:
         while pending:
             parent = pending.pop()
             for child, _ in child_databases(reader, parent, keys.TS_MAX):
+                if child in parents:
+                    raise Malformed(f"database {child} has several parents")
                 parents[child] = parent
                 self._definitions[child] = _definition(reader, parent, child)
                 pending.append(child)

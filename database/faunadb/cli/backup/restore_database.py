@@ -26,6 +26,7 @@ from faunadb.backup.database.source import (
     SourceTree,
     detach_references,
     find_database,
+    reading_source,
     similar_paths,
 )
 from faunadb.backup.expired_documents import ExpiredDocuments
@@ -192,11 +193,12 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     if earlier is not None and earlier.is_published:
         return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
     if earlier is not None and options["move_at"]:  # The source may have been reopened meanwhile.
-        with _scratch_copy(context, _select(context, options), options) as copy:
+        with _scratch_copy(context, _select(context, options), options) as copy, reading_source():
             _checked_source(copy.reader, options)
     point = _select(context, options) if earlier is None else _point_of(context, earlier.origin)
     with _scratch_copy(context, point, options) as copy:
-        tree, plan = _plan(context, options, point, copy, earlier)
+        with reading_source():
+            tree, plan = _plan(context, options, point, copy, earlier)
         if options["dry_run"]:
             load = leader.send(Begin(plan, is_dry_run=True))
         else:

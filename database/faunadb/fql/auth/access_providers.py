@@ -105,13 +105,28 @@ def accepting_database(root: V, name: str) -> V | None:
     return next((each for each in holders if mode_on_path(each.ancestors) != DISABLED), None)
 
 
+def audience_owner(root: V, name: str) -> V | None:
+    """Return the database that accepts an audience, or else the disabled one that had it last."""
+    last = _holders_among(root, name, _holder_numbers(root, name)[:1])
+    return accepting_database(root, name) or next(last, None)
+
+
 def audience_holders(root: V, name: str) -> Iterator[V]:
     """Yield the existing databases that have an audience, newest first."""
+    return _holders_among(root, name, _holder_numbers(root, name))
+
+
+def _holder_numbers(root: View, name: str) -> list[int]:
+    """Return the numbers of the databases that may have an audience, newest first."""
     if (original := audience_database(name)) is None:
-        return
+        return []
     record = root.secret(ROOT, SystemCollection.AUDIENCE, audience_id(name))
     heirs: Any = [] if record is None else record.data["heirs"]
-    for number in dict.fromkeys([*heirs, original]):
+    return [*dict.fromkeys([*heirs, original])]
+
+
+def _holders_among(root: V, name: str, numbers: list[int]) -> Iterator[V]:
+    for number in numbers:
         database = root.database(number)
         if database is not None and audience(database) == name:
             yield database

@@ -10,6 +10,7 @@ which has 96 MiB.
 
 import re
 from collections.abc import Callable
+from operator import gt
 
 import bcrypt
 from cryptography.exceptions import InvalidKey
@@ -27,6 +28,9 @@ BCRYPT_COST_MAX = 14  # about a second for each check; Fauna used 5
 _BCRYPT_PASSWORD_BYTES_MAX = 72  # The algorithm ignores the rest.
 _BCRYPT_HASH = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{21}[.Oeu][./A-Za-z0-9]{31}")
 _CURRENT_HASH = re.compile(re.escape(_CURRENT_PREFIX) + r"[+/A-Za-z0-9]{22}\$[+/A-Za-z0-9]{43}")
+_ARGON2ID_HASH = re.compile(
+    r"\$argon2id\$v=19\$m=([0-9]{1,9}),t=([0-9]{1,9}),p=([0-9]{1,9})(?:\$[+/A-Za-z0-9]{1,128}){2}"
+)
 
 
 def password_hash(password: str, salt: bytes) -> str:
@@ -70,6 +74,9 @@ def _encoded(password: str) -> bytes:
 
 
 def _matches_argon2id(password: bytes, stored: str) -> bool:
+    found = _ARGON2ID_HASH.fullmatch(stored)
+    if found is None or any(map(gt, map(int, found.groups()), (_MEMORY_KIB, _ITERATIONS, _LANES))):
+        return False  # A hash from a forged backup must not choose the cost of the check.
     try:
         Argon2id.verify_phc_encoded(password, stored)
     except InvalidKey:

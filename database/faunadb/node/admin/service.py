@@ -315,7 +315,8 @@ class MemberAdmin:
         """Carry out an encoded step of a load, and return its `LoadResponse` in JSON."""
         node, _ = self._require_leader()
         available_bytes = self._server.disk().available_bytes
-        return await run_load_step(node, LoadStep(body, actor, source, available_bytes))
+        cluster_id = self._startup.cluster_id.hex()
+        return await run_load_step(node, LoadStep(body, actor, source, available_bytes, cluster_id))
 
     async def catch_up(self) -> None:
         """Wait until this member has applied everything that was committed before the call.

@@ -5,13 +5,15 @@ only the query's own view, which is discarded. If the member crashed instead, a 
 the query would bring down one member after another.
 
 Note: the engine also evaluates writes at the leader's tip, so it catches only the exception types
-that indicate a programming error. Reads and workers have a wider boundary (`failures.py`).
+that indicate a programming error or an invalid value. Reads and workers have a wider boundary
+(`failures.py`).
 """
 
 import struct
 
 import msgspec
 
+from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
 
 INTERNAL_ERRORS = (
@@ -23,6 +25,8 @@ INTERNAL_ERRORS = (
     RuntimeError,
     TypeError,
     ValueError,
+    Malformed,  # a version that was loaded from a forged backup
+    msgspec.MsgspecError,
     struct.error,  # a number too large for its field in a key
 )
 _BODY = msgspec.json.encode(

@@ -17,9 +17,10 @@ Note: numbers are never reused, so a new database cannot see the remains of a de
 from collections.abc import Iterator
 from itertools import pairwise
 
+from faunadb.errors import Malformed
 from faunadb.model.codec import fields_decoder
 from faunadb.model.schema import ROOT, SystemCollection
-from faunadb.model.values import Fields
+from faunadb.model.values import Fields, Value
 from faunadb.store.horizon import INTERNAL
 from faunadb.store.indexes.entries import Entry
 from faunadb.store.keyspace import keys, mvcc
@@ -52,6 +53,18 @@ def record_ancestors(
     if load is not None:
         fields["load"] = load
     buffer.write([(_ancestors_prefix(number), _entry(fields))])
+
+
+def recorded_ancestors(buffer: Buffer, number: int) -> Value:
+    """Return the list that `record_ancestors` got for a number, or None if there is none.
+
+    The record never changes, so it is not part of the read set.
+    """
+    if not ROOT < number <= NUMBER_MAX:
+        return None
+    prefix = _ancestors_prefix(number)
+    record = buffer.own.get(prefix) or mvcc.newest(buffer.reader, prefix, keys.TS_MAX)
+    return None if record is None else mvcc.decode_fields(record.raw, None)["above"]
 
 
 def load_of(reader: Reader, number: int) -> int | None:
@@ -122,11 +135,16 @@ def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
 
 
 def child_databases(reader: Reader, parent: int, ts: int) -> Iterator[tuple[int, str]]:
-    """Yield the number and name of each direct child of the database `parent` at `ts`."""
+    """Yield the number and name of each direct child of the database `parent` at `ts`.
+
+    A child is created after its parent, so only a forged backup can raise `Malformed`.
+    """
     start = keys.collection_prefix(parent, SystemCollection.DATABASE)
     for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
         if found.live_at(ts):
-            yield keys.entry_doc_id(found.prefix), _name_in(found)
+            if not parent < (child := keys.entry_doc_id(found.prefix)) <= NUMBER_MAX:
+                raise Malformed(f"database {parent} has a child with the number {child}")
+            yield child, _name_in(found)
 
 
 def descendant_numbers(buffer: Buffer, number: int) -> Iterator[int]:

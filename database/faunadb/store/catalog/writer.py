@@ -104,7 +104,7 @@ class CatalogWriter(Generic[ViewT]):
         """
         view = self._view
         buffer = self._buffer
-        _check_metadata_size(coll, data.get("data"))
+        check_metadata_size(coll, data.get("data"))
         buffer.is_audited |= coll in AUDITED
         if coll == SystemCollection.COLLECTION:
             data = prepare_collection(
@@ -237,7 +237,7 @@ class CatalogWriter(Generic[ViewT]):
         return backfill_step(self._buffer, self._view.schema, self._compute, step, limits)
 
 
-def _check_metadata_size(coll: int, metadata: Value) -> None:
+def check_metadata_size(coll: int, metadata: Value) -> None:
     """Raise `invalid_request` if the `data` field of a system document is too large."""
     if len(nested_values([metadata])) > METADATA_VALUES_MAX:
         limit = f"{METADATA_VALUES_MAX} values"

@@ -13,7 +13,8 @@ Note: an index entry carries the TTL of its document, so both expire by the same
 build of aggregates reads the documents of a fixed time, whose versions are kept until it ends.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from faunadb.model.codec import RemoveVersions
@@ -29,6 +30,7 @@ from faunadb.store.catalog.databases import deleted_at, path_prefixes
 from faunadb.store.catalog.loads import is_loading, load_prefixes
 from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_horizon
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import key_of, prefix_of
 from faunadb.store.keyspace.ports import Reader
 
 VISITED_KEYS_MAX = 1000  # Keys per command.
@@ -104,18 +106,34 @@ def _plan_dropped(visited: _Slice, horizon_us: int) -> _Step:
     return _Step(RemoveVersions(horizon_us, dropped=dropped), len(removable), visited.next_key)
 
 
+def _has_nested_prefixes(ordered: Sequence[bytes]) -> bool:
+    """Return whether one of these keys begins with the prefix of another document or entry.
+
+    Only a forged backup has such keys. The versions of a prefix are then not adjacent, so a span
+    could reach beyond the slice, and the sweep could stop advancing (safety rule 50).
+    """
+    return len(set(map(len, ordered))) > 1 and any(
+        len(one) != len(other)
+        and (one.startswith(prefix_of(other)) or other.startswith(prefix_of(one)))
+        for one, other in pairwise(ordered)
+    )
+
+
 def _plan_history(
     reader: Reader, visited: _Slice, horizon_us: int, is_late: Callable[[], bool]
 ) -> _Step:
     """Plan the removal of the history in a slice. No span may reach beyond the keys that were read.
 
     A prefix that continues after the slice is left to the next one. If it fills the whole slice,
-    its history is removed from the oldest end.
+    its history is removed from the oldest end. A slice with nested prefixes is skipped.
     """
-    removable = _removable_versions(visited.pairs, horizon_us)
     next_start = visited.next_key
+    skipped = _Step(RemoveVersions(horizon_us), 0, next_start)
     first_key = visited.pairs[0][0]
     last_key = visited.pairs[-1][0]
+    if _has_nested_prefixes([*map(key_of, visited.pairs), next_start or last_key]):
+        return skipped
+    removable = _removable_versions(visited.pairs, horizon_us)
     prefix = last_key[: -keys.SUFFIX_BYTES]
     if next_start is not None and next_start.startswith(prefix):
         unfinished = removable.pop(prefix, None)
@@ -125,6 +143,8 @@ def _plan_history(
                 reader.scan(unfinished[0], keys.after(prefix), reverse=True), is_late
             )
             removable[prefix] = [key for key, _ in reversed(oldest.pairs)]
+            if _has_nested_prefixes([first_key, *removable[prefix]]):
+                return skipped
     command = RemoveVersions(horizon_us, tuple([found[0] for found in removable.values()]))
     return _Step(command, sum(map(len, removable.values())), next_start)
 

@@ -17,6 +17,7 @@ from collections.abc import Container
 from operator import add
 from typing import Any
 
+from faunadb.errors import Malformed
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import (
     OTHER_TERM,
@@ -142,8 +143,21 @@ def decode_total(raw: bytes) -> tuple[list[Value], list[int]]:
 
 
 def incremented(total: bytes, increment: bytes) -> bytes:
-    """Return the sum of two live versions that have the same key prefix."""
-    offset = mvcc.PAYLOAD_OFFSETS[total[0]]
-    old: Any = decode_value(total[offset:])
+    """Return the sum of two live versions that have the same key prefix.
+
+    The leader calls this outside any failure boundary. A `total` that no writes can have produced
+    comes from a forged backup, and counts as zero (safety rule 50).
+    """
+    offset = mvcc.PAYLOAD_OFFSETS[increment[0]]
     change: Any = decode_value(increment[offset:])
-    return encode_total(total[:offset], old[0], [*map(add, map(int, old[1]), map(int, change[1]))])
+    terms, numbers = change
+    size_bytes_max = len(increment) + NUMBER_BYTES * len(numbers)
+    if len(total) > size_bytes_max:
+        return increment
+    try:
+        old: Any = decode_value(total[offset:])
+        sums = [*map(add, map(int, old[1]), map(int, numbers))]
+    except (Malformed, ArithmeticError, LookupError, TypeError, ValueError):
+        return increment
+    result = encode_total(increment[:offset], terms, sums)
+    return result if len(result) <= size_bytes_max else increment

@@ -57,6 +57,8 @@ class DeadRanges(msgspec.Struct, array_like=True):
 
     def add(self, start: bytes, end: bytes) -> None:
         """Add [start, end) and merge it with the ranges it touches. A full cache starts again."""
+        if start >= end:  # The keys of a forged backup can give such a range.
+            return
         starts = self._starts
         ends = self._ends
         first = bisect_left(ends, start)

@@ -20,7 +20,8 @@ from faunadb.store.indexes.totals import (
     encode_total,
     incremented,
 )
-from faunadb.store.keyspace import mvcc
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import prefix_of
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.writes.buffer import Buffer
@@ -87,10 +88,11 @@ def _resolve(
 ) -> None:
     for position in positions:
         prefix, increment = writes[position]
-        total = mvcc.newest(tip, prefix, ts)
-        if total is not None and (total.raw[0] == mvcc.LIVE or total.live_at(ts)):
-            writes[position] = prefix, incremented(total.raw, increment)
-            replaces.append((position, total.ts or 0))
+        key, total = tip.first(prefix + keys.suffix(ts), keys.after(prefix)) or (b"", b"")
+        # A forged backup can have a longer key that begins with the prefix.
+        if prefix_of(key) == prefix and (total[0] == mvcc.LIVE or mvcc.is_live(total, ts)):
+            writes[position] = prefix, incremented(total, increment)
+            replaces.append((position, keys.key_ts(key)))
         else:
             replaces.append((position, 0))
 

@@ -14,7 +14,7 @@ from faunadb.model.loads import Abandon, Begin, LoadRefused, Part, Publish, Stat
 from faunadb.model.schema import SystemCollection
 from faunadb.node.requests import Caller, FeedRequest, Query, SchemaCall
 from faunadb.store.catalog.usage import used_bytes
-from faunadb.store.keyspace import keys
+from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
 from support.node import Cluster
 from support.node.cluster import query
@@ -152,8 +152,9 @@ def test_part_with_an_invalid_key_is_refused(site: Site) -> None:
         return False
 
     assert [] == [each for each in invalid if not is_refused(each)]
+    too_large = mvcc.encode_version({"a": bytes(TRANSACTION_BYTES_MAX)}, None)
     with pytest.raises(LoadRefused, match="the limit is"):
-        site.send(replace(part, pairs=((valid, bytes(TRANSACTION_BYTES_MAX)),)))
+        site.send(replace(part, pairs=((valid, too_large),)))
     assert not is_refused([valid])
 
 

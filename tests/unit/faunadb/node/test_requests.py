@@ -40,7 +40,7 @@ EXAMPLES: list[Kind] = [
     Bulk(b"b"),
     IndexBuild(BuildStep(8, 9)),
     LiveQuery(Fql(b"q"), 7),
-    LoadStep(b"l", Actor("certificate"), "::1", 9),
+    LoadStep(b"l", Actor("certificate"), "::1", 9, "6f"),
 ]
 
 

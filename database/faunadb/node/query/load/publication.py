@@ -17,6 +17,7 @@ from faunadb.fql.auth.access_providers import (
     audience,
     audience_holders,
     audience_in,
+    audience_owner,
     new_global_id,
 )
 from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
@@ -48,17 +49,20 @@ _KEPT_NAME_CHARS_MAX = 200  # With its suffix, the name of a replaced database s
 class Publication:
     """The publication of `plan`, from an unused view of the root database.
 
-    The methods raise `LoadRefused`, and `Malformed` or `QueryError` for an invalid plan.
+    The definitions in `plan` must have passed `DefinitionChecker`. `cluster_id` is that of this
+    cluster. The methods raise `LoadRefused`, and `Malformed` or `QueryError` for an invalid target.
     """
 
-    def __init__(self, root: QueryView, plan: Plan) -> None:
+    def __init__(self, root: QueryView, plan: Plan, cluster_id: str) -> None:
         self._plan = plan
-        self._sources = _source_definitions(plan)
+        self._sources: list[Any] = [decode_value(each.fields) for each in plan.databases]
         *above, self._name = plan.target.database.split("/")
         self.parent = _writable_parent(root, above)
         _check_expected(root, plan.target.expected)
         replaced = self._find_replaced()
         self._replaced = _definition(self.parent, self._name)
+        is_local = plan.origin.cluster_id == cluster_id
+        self._local_source = _descend(root, plan.origin.database.split("/")) if is_local else None
         self._audiences = self._inherited_audiences(root, replaced)
         self._holders = {  # the numbers of the databases with each audience, newest first
             name: self._check_holders(root, name) for name in self._audiences if name is not None
@@ -146,16 +150,28 @@ class Publication:
         return [None if name in excluded else name for name in accepted]
 
     def _check_holders(self, root: QueryView, name: str) -> list[int]:
-        """Return the numbers of the databases that have an audience, if it may be taken over."""
-        accepting = accepting_database(root, name)
-        path = accepting.ancestors if accepting else ()
-        is_replaced = self._replaced is not None and self._replaced.id in [each.id for each in path]
-        if accepting and not is_replaced and mode_on_path(path) is None:
-            raise LoadRefused(
-                "audience_in_use",
-                f"database {database_path(path)} accepts the JWTs with the audience {name}; make "
-                "it read-only first, or restore a copy with --no-keep-audiences",
-            )
+        """Return the numbers of the databases that have an audience, if it may be taken over.
+
+        A backup can claim any audience. Its owner must therefore be the database that the request
+        replaces or names as the source, or a descendant of one of them.
+        """
+        owner = audience_owner(root, name)
+        path = owner.ancestors if owner else ()
+        numbers = [each.id for each in path]
+        if owner and not (self._replaced and self._replaced.id in numbers):
+            if not (self._local_source and self._local_source.schema.scope in numbers):
+                raise LoadRefused(
+                    "audience_in_use",
+                    f"the audience {name} belongs to database {database_path(path)}, which is "
+                    "neither the source nor replaced; restore with --no-keep-audiences, or delete "
+                    "that database if it is an earlier copy of the source",
+                )
+            if mode_on_path(path) is None:
+                raise LoadRefused(
+                    "audience_in_use",
+                    f"database {database_path(path)} accepts the JWTs with the audience {name}; "
+                    "make it read-only first, or restore a copy with --no-keep-audiences",
+                )
         return [each.schema.scope for each in audience_holders(root, name)]
 
     def _check_database_limits(self) -> None:
@@ -244,18 +260,6 @@ def _accepted_audience(root: QueryView, database: QueryView | None) -> str | Non
     return name if accepting and accepting.schema.scope == database.schema.scope else None
 
 
-def _source_definitions(plan: Plan) -> list[Fields]:
-    definitions: list[Any] = [decode_value(each.fields) for each in plan.databases]
-    for position, (database, fields) in enumerate(zip(plan.databases, definitions, strict=True)):
-        if not isinstance(fields, dict) or not all(
-            isinstance(fields.get(name), str) for name in ("name", "global_id")
-        ):
-            raise Malformed("a database of the plan has an invalid definition")
-        if position and database.parent >= position:
-            raise Malformed("a database of the plan precedes its parent")
-    return definitions
-
-
 def _descend(root: QueryView, names: Sequence[str]) -> QueryView | None:
     view: QueryView | None = root
     for name in names:
@@ -288,9 +292,15 @@ def _check_expected(root: QueryView, expected: dict[str, Fields]) -> None:
     for path, fields in expected.items():
         *above, name = path.split("/")
         found = _definition(_descend(root, above), name)
-        if (actual := part_like(found and found.data, fields)) != fields:
-            raise LoadRefused(
-                "target_changed",
-                f"database {path} of the target cluster must have {fields}, but "
-                f"{f'has {actual}' if found else 'does not exist'}; check the target",
-            )
+        actual: Any = part_like(found and found.data, fields)
+        if actual == fields:
+            continue
+        problem = "does not exist"
+        if found:  # The certificate that loads must not learn the values of other databases.
+            differing = next(key for key in fields if actual[key] != fields[key])
+            problem = f"has another `{differing}`"
+        raise LoadRefused(
+            "target_changed",
+            f"database {path} of the target cluster must have {fields}, but {problem}; check the "
+            "target",
+        )

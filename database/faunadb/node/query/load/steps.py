@@ -1,12 +1,12 @@
 """The life cycle of a load, in which each step is one transaction or none.
 
 A step is validated, admitted and proposed like any long write. A refusal is a response without
-writes, so it is released only once its view is confirmed (safety rule 4). See safety rules 48 and
-49 in `docs/internals/safety.md`.
+writes, so it is released only once its view is confirmed (safety rule 4). See safety rules 48 to
+50 in `docs/internals/safety.md`.
 """
 
-from collections.abc import Callable, Sequence
-from operator import itemgetter
+from collections.abc import Callable
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from faunadb.errors import Malformed, QueryError
 from faunadb.fql.wire.tagged import InvalidValue
 from faunadb.model.audit import AuditRecord, Change
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import QueryResponse, decode_value
 from faunadb.model.loads import (
-    LOADED_COLLECTIONS,
     LOADS_FEATURE_LEVEL,
+    ORIGIN_BYTES_MAX,
     Abandon,
     Begin,
     Load,
@@ -30,28 +30,18 @@ from faunadb.model.loads import (
     Step,
     add_to_checksum,
 )
-from faunadb.model.schema import USER_COLLECTION_MIN, database_path
+from faunadb.model.schema import database_path
 from faunadb.model.times import format_micros
+from faunadb.node.query.load.definitions import DefinitionChecker, check_schema, describe
+from faunadb.node.query.load.pairs import check_pairs
 from faunadb.node.query.load.publication import Publication
 from faunadb.node.requests import Evaluated, LoadStep
-from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.blocks import key_of
-from faunadb.store.keyspace.mvcc import Pair
-from faunadb.store.keyspace.pairs import is_ascending, value_of
-from faunadb.store.keyspace.ports import KEY_BYTES_MAX, stored_bytes
+from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.buffer import TRANSACTION_BYTES_MAX
 from faunadb.store.writes.effects import Effects
 
 _decode_step = msgspec.msgpack.Decoder(Step).decode
-_head_of = itemgetter(slice(keys.HEAD_BYTES))
-_suffix_of = itemgetter(slice(-keys.SUFFIX_BYTES, None))
-_VERSION_KEY_BYTES = keys.HEAD_BYTES + keys.ID_BYTES + keys.SUFFIX_BYTES
-_KEY_LENGTHS = {
-    keys.DOCUMENTS: range(_VERSION_KEY_BYTES, _VERSION_KEY_BYTES + 1),
-    keys.INDEXES: range(_VERSION_KEY_BYTES, KEY_BYTES_MAX + 1),
-    keys.SCHEMA: [keys.SCOPE_HEAD_BYTES + keys.SUFFIX_BYTES],
-}
 
 
 class StepEvaluation:
@@ -77,7 +67,7 @@ class StepEvaluation:
         except LoadRefused as refused:
             response = LoadResponse(None, refused.reason, refused.detail)
         except (msgspec.DecodeError, InvalidValue, Malformed, QueryError) as error:
-            response = LoadResponse(None, "invalid_load", _describe(error))
+            response = LoadResponse(None, "invalid_load", describe(error))
         root = self._root
         effects = self._effects or Effects(self._base, self._term, root.snapshot_ts, root.reads())
         return Evaluated(QueryResponse(200, msgspec.json.encode(response), "", 0, 0), effects)
@@ -115,7 +105,8 @@ class StepEvaluation:
             plan.origin,
         ):
             return running  # The client reports the conflict.
-        rehearsal = Publication(self._root, plan)
+        _check_plan(self._root, plan)
+        rehearsal = self._publication(self._root, plan)
         if running is None:
             older = (
                 None if step.is_dry_run else self._root.loads.find_unfinished(plan.target.database)
@@ -131,11 +122,14 @@ class StepEvaluation:
             return running
         root = self._new_root()  # without the writes of the rehearsal
         root.loads.find(plan.target.operation)  # Its absence belongs in the read set.
-        parent = Publication(root, plan).parent
+        parent = self._publication(root, plan).parent
         load = _allocate(parent, plan)
         parent.loads.save(load)
         self._commit_audited(parent, load, "database.load")
         return load
+
+    def _publication(self, root: QueryView, plan: Plan) -> Publication:
+        return Publication(root, plan, self._request.cluster_id)
 
     def _check_space_and_time(self, plan: Plan) -> None:
         available_bytes = self._request.available_bytes
@@ -155,7 +149,8 @@ class StepEvaluation:
     def _add(self, part: Part, load: Load) -> Load:
         if part.after != load.cursor:
             return load
-        _check_pairs(part.pairs, load)
+        check_pairs(part.pairs, load)
+        DefinitionChecker(self._root).check_part([*part.pairs])
         parent = self._root.database(load.parent)
         if parent is None:
             raise LoadRefused("no_parent", f"the parent of {load.database} has been deleted")
@@ -169,7 +164,8 @@ class StepEvaluation:
 
     def _publish(self, step: Publish, load: Load) -> Load:
         plan = step.plan
-        publication = Publication(self._root, plan)
+        _check_plan(self._root, plan)
+        publication = self._publication(self._root, plan)
         parent = publication.parent
         if parent.schema.scope != load.parent:
             raise LoadRefused("target_changed", f"the parent of {load.database} has been replaced")
@@ -178,6 +174,8 @@ class StepEvaluation:
             raise LoadRefused(
                 "invalid_load", "the loaded data differs from the source; run the command again"
             )
+        for number in load.numbers:
+            check_schema(parent.reader, number)
         load = publication.write(load)
         parent.loads.save(load)
         self._commit_audited(parent, load, "database.restore")
@@ -207,6 +205,24 @@ class StepEvaluation:
         self._effects = effects
 
 
+def _check_plan(root: QueryView, plan: Plan) -> None:
+    """Raise `Malformed` if the plan describes a source that no cluster could have had."""
+    if len(msgspec.msgpack.encode(plan.origin)) > ORIGIN_BYTES_MAX:
+        raise Malformed(f"the description of the source exceeds {ORIGIN_BYTES_MAX} bytes")
+    checker = DefinitionChecker(root)
+    children = set()
+    for position, database in enumerate(plan.databases):
+        fields: Any = decode_value(database.fields)
+        checker.check_database(fields)
+        if not position:
+            continue
+        if database.parent >= position:
+            raise Malformed("a database of the plan precedes its parent")
+        if (database.parent, fields["name"]) in children:
+            raise Malformed(f"a database has several children with the name {fields['name']}")
+        children.add((database.parent, fields["name"]))
+
+
 def _allocate(parent: QueryView, plan: Plan) -> Load:
     target = plan.target
     above = [each.id for each in parent.ancestors]
@@ -214,31 +230,3 @@ def _allocate(parent: QueryView, plan: Plan) -> Load:
     first = parent.loads.allocate(target.operation, above, parents)
     scope = parent.schema.scope
     return Load(target.operation, target.database, plan.origin, scope, first, len(parents))
-
-
-def _check_pairs(pairs: Sequence[Pair], load: Load) -> None:
-    """Raise `Malformed` unless the pairs are versions that the load may store next."""
-    part_keys = [*map(key_of, pairs)]
-    if not is_ascending([load.cursor, *part_keys]):
-        raise Malformed("the keys of a part do not ascend from the cursor")
-    if min(map(_suffix_of, part_keys)) < keys.suffix(load.origin.txn_ts):
-        raise Malformed("a part has a version that is later than its source")
-    if not all(map(value_of, pairs)):
-        raise Malformed("a part has an empty version")
-    for head, length in set(zip(map(_head_of, part_keys), map(len, part_keys), strict=True)):
-        if length not in _KEY_LENGTHS.get(head[:1], ()):
-            raise Malformed("a part has a key that is not that of a version")
-        number, owner = keys.key_owner(head)
-        if number not in load.numbers:
-            raise Malformed("a part has a key of another database")
-        is_loaded = owner >= USER_COLLECTION_MIN or owner in LOADED_COLLECTIONS
-        if not is_loaded and not head.startswith(keys.SCHEMA):
-            raise Malformed("a part has a key, a token or an internal record")
-
-
-def _describe(error: Exception) -> str:
-    failures = error.constraint_failures if isinstance(error, QueryError) else ()
-    details = [
-        f"{'.'.join(map(str, paths[0]))}: {text}" if paths else text for paths, text in failures
-    ]
-    return " ".join([str(error), *details])
