@@ -42,6 +42,7 @@ from faunadb.backup.manifest import (
     Part,
     Retention,
     backup_folder,
+    decode_manifest,
     encode_manifest,
     name_tag,
 )
@@ -52,6 +53,7 @@ from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
 from faunadb.backup.scratch_copy import ScratchReader, data_pairs
 from faunadb.backup.snapshot_source import FetchedSnapshot, Rejection
+from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.verify import (
     base_pairs,
@@ -348,10 +350,15 @@ def _agree(objects: ObjectStore, folder: str, own: bytes) -> bytes:
 
 
 def _put_once(objects: ObjectStore, key: str, block: bytes) -> bytes:
-    """Write an object unless it exists, and return its content."""
+    """Write a manifest unless `key` exists, and return the stored one. Raises `Corrupt`."""
     with suppress(ObjectExists):  # a retried request or another run
         objects.put_new(key, block)
-    return bytes(objects.get(key, MANIFEST_BYTES_MAX))
+
+    def checked(stored: memoryview) -> bytes:
+        decode_manifest(stored, key)
+        return bytes(stored)
+
+    return get_checked(objects, key, MANIFEST_BYTES_MAX, checked)
 
 
 def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> None:

@@ -124,7 +124,7 @@ class EncryptedStore:
             is_plain = not is_encrypted(block)
             return block if is_plain else memoryview(decrypt(None, self._bound_name(key), block))
         try:
-            return self._decrypt(keyring, key, stored_bytes_max)
+            return self._decrypt_either_read(keyring, key, stored_bytes_max)
         except Refused as refused:
             if len(refused.summary) > CLAIM_BYTES_MAX:
                 refused.summary = b""
@@ -132,6 +132,15 @@ class EncryptedStore:
                 self._logged.add(key)
                 self._log("object_refused", level="warning", key=key, error=refused.detail)
             raise
+
+    def _decrypt_either_read(self, keyring: Keyring, key: str, stored_bytes_max: int) -> memoryview:
+        """Read again if the authentication fails, for the reason in `checked_reads.py`."""
+        try:
+            return self._decrypt(keyring, key, stored_bytes_max)
+        except Refused as refused:
+            if refused.reason != "not_authentic":
+                raise
+        return self._decrypt(keyring, key, stored_bytes_max)
 
     def _decrypt(self, keyring: Keyring, key: str, stored_bytes_max: int) -> memoryview:
         try:

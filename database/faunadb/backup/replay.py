@@ -18,6 +18,7 @@ import datetime as dt
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -40,6 +41,7 @@ from faunadb.backup.archive_format import (
 )
 from faunadb.backup.manifest import LOG, Manifest
 from faunadb.backup.progress import Progress
+from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.stores.object_store import ObjectMissing, ObjectStore
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
@@ -189,6 +191,11 @@ def predict_end(
             last_ts = max([last_ts, *(each.ts for each in transactions)])
         point = ReplayEnd(entries[-1].term, entries[-1].index, last_ts)
     return point
+
+
+def read_segment(objects: ObjectStore, segment: Segment) -> list[Entry]:
+    """Return the entries of a segment. Raises `Corrupt` or `StoreFailed`."""
+    return get_checked(objects, segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
 
 
 def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
@@ -376,7 +383,7 @@ def _up_to(entries: list[Entry], target: Target) -> list[Entry]:
 
 
 def _read(objects: ObjectStore, segment: Segment) -> list[Entry]:
-    entries = decode_segment(segment, objects.get(segment.key, SEGMENT_BYTES_MAX))
+    entries = read_segment(objects, segment)
     for entry in entries:
         if entry.kind is EntryKind.DATA and entry.payload:
             check_format(segment.key, entry.payload[0], FORMAT_VERSION)

@@ -16,6 +16,7 @@ import msgspec
 
 from faunadb.backup.manifest import LOG
 from faunadb.backup.replay import CLOCK_LEAD_US_MAX
+from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.object_store import REFUSED, ObjectStore
 from faunadb.errors import Corrupt
 from faunadb.model.role import Role, newest
@@ -69,12 +70,19 @@ def mark_returned(objects: ObjectStore, cluster_id: str) -> None:
         objects.delete(f"{cluster_id}/{_MOVED}")
 
 
+def _decode(block: memoryview) -> Role:
+    try:
+        return msgspec.json.decode(block, type=Role)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        raise Corrupt("archive", f"a role record is unreadable: {error}") from error
+
+
 def _read(objects: ObjectStore, changed_us: int, key: str) -> Role:
     try:
-        role = msgspec.json.decode(objects.get(key, RECORD_BYTES_MAX), type=Role)
+        role = get_checked(objects, key, RECORD_BYTES_MAX, _decode)
         if role.changed_us == changed_us:
             return role
-    except (Corrupt, msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except Corrupt:
         pass
     changed_us = min(changed_us, time.time_ns() // 1000 + CLOCK_LEAD_US_MAX)
     return Role(UNREADABLE, is_primary=False, changed_us=max(changed_us - 1, 0))

@@ -29,6 +29,7 @@ from faunadb.backup.manifest import (
 )
 from faunadb.backup.parts import Pair, check_part, read_part
 from faunadb.backup.progress import Progress
+from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import (
     ObjectMissing,
@@ -54,14 +55,19 @@ def find_manifest(
     """
     folder = backup_folder(cluster_id, backup_id)
     location = f"{folder}/{MANIFEST}"
+    decode = partial(_decode_expected, cluster_id=cluster_id, backup_id=backup_id, sha256=sha256)
     try:
-        block = objects.get(location, MANIFEST_BYTES_MAX)
+        return get_checked(objects, location, MANIFEST_BYTES_MAX, decode)
     except ObjectMissing as error:
         if any(stored.key == location for stored in objects.list(folder)):
             raise StoreFailed(
                 f"{location} is listed, but reading it returned 'not found'"
             ) from error
         return None
+
+
+def _decode_expected(block: memoryview, cluster_id: str, backup_id: str, sha256: str) -> Manifest:
+    location = f"{backup_folder(cluster_id, backup_id)}/{MANIFEST}"
     if sha256 and (found := hashlib.sha256(block).hexdigest()) != sha256:
         raise Corrupt(
             "manifest",
@@ -174,8 +180,15 @@ def discard_unused_parts(objects: ObjectStore, manifest: Manifest) -> int:
 
 
 def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:
+    """Return a part that has the right size. The caller checks its digest."""
+
+    def complete(block: memoryview) -> memoryview:
+        if len(block) != part.stored_bytes:
+            check_part(part, block, folder)
+        return block
+
     try:
-        return objects.get(f"{folder}/{part.name}", STORED_BYTES_MAX)
+        return get_checked(objects, f"{folder}/{part.name}", STORED_BYTES_MAX, complete)
     except ObjectMissing:
         raise Corrupt(
             "backup",
@@ -187,20 +200,17 @@ def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:
 def _find_damage(
     objects: ObjectStore, key: str, bytes_max: int, check: Callable[[memoryview], object]
 ) -> str:
-    """Return why an object is damaged, or "". Two reads must fail, since one may be cut short.
+    """Return why an object is damaged, or "".
 
     Raises `StoreFailed`, or `Refused` if the object may only need another key.
     """
-    for _ in range(2):
-        try:
-            check(objects.get(key, bytes_max))
-        except Corrupt as error:
-            if isinstance(error, Refused) and error.reason != "not_authentic":
-                raise
-            why = error.detail
-        else:
-            return ""
-    return why
+    try:
+        get_checked(objects, key, bytes_max, check)
+    except Corrupt as error:
+        if isinstance(error, Refused) and error.reason != "not_authentic":
+            raise
+        return error.detail
+    return ""
 
 
 def segment_damage(objects: ObjectStore, segment: Segment) -> str:

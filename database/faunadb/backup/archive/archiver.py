@@ -43,7 +43,6 @@ from faunadb.backup.archive.log_source import (
 )
 from faunadb.backup.archive_format import (
     READ_POINT,
-    SEGMENT_BYTES_MAX,
     ArchiveListing,
     Gap,
     Incarnation,
@@ -51,7 +50,6 @@ from faunadb.backup.archive_format import (
     Range,
     ReadPointRecord,
     archive_folder,
-    decode_segment,
     encode_gap,
     encode_read_point,
     encode_segment,
@@ -59,8 +57,9 @@ from faunadb.backup.archive_format import (
     parse_incarnation,
     parse_listing,
 )
+from faunadb.backup.encrypted_store import store_health
 from faunadb.backup.manifest import LOG, MIB
-from faunadb.backup.replay import authentic_read_point
+from faunadb.backup.replay import authentic_read_point, read_segment
 from faunadb.backup.role_records import mark_returned, record_role
 from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt, Malformed
@@ -484,7 +483,7 @@ class Archiver:
             return []
         newest = found.segments[-1]
         try:
-            return decode_segment(newest, self._objects.get(newest.key, SEGMENT_BYTES_MAX))
+            return read_segment(self._objects, newest)
         except Corrupt as problem:
             self._log("segment_corrupt", level="error", error=problem.detail)
             return []

@@ -10,17 +10,15 @@ from collections.abc import Iterator
 from faunadb.backup.archive_format import (
     PROMOTION,
     READ_POINT,
-    SEGMENT_BYTES_MAX,
     ArchiveListing,
     PromotionHint,
     ReadPointRecord,
     Segment,
-    decode_segment,
     gap_error_after,
     parse_listing,
     segments_covering,
 )
-from faunadb.backup.replay import stored_read_point
+from faunadb.backup.replay import read_segment, stored_read_point
 from faunadb.backup.standby.source import SEED_AGAIN, ReplayStopped, refusal
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import REFUSED, ObjectStore
@@ -120,7 +118,7 @@ class ArchiveReader:
 
     def _download(self, segment: Segment) -> list[Entry]:
         try:
-            return decode_segment(segment, self._objects.get(segment.key, SEGMENT_BYTES_MAX))
+            return read_segment(self._objects, segment)
         except UnsupportedFormat as error:
             raise ReplayStopped("unsupported_feature_level", error.detail) from None
         except Refused as error:
