@@ -289,7 +289,7 @@ def metrics() -> Iterator[str]:
     yield "## Operator metrics"
     yield _metric_table(operator.text(), labels)
     yield "## Archiver metrics"
-    scrape = render_archiver_metrics(member, Recovery(windows=((0, 0),)))
+    scrape = render_archiver_metrics(member, Recovery(windows=((0, 0),)), 0)
     yield _metric_table(scrape, {"faunadb_archiver_recoverable": ("reason",)})
 
 

@@ -28,6 +28,7 @@ from mutation.raft import MUTATIONS as RAFT
 from mutation.resources import MUTATIONS as RESOURCES
 from mutation.standby import MUTATIONS as STANDBY
 from mutation.state import MUTATIONS as STATE
+from mutation.stores import MUTATIONS as STORES
 from mutation.transactions import MUTATIONS as TRANSACTIONS
 
 MUTATIONS: tuple[Mutation, ...] = (
@@ -50,6 +51,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *LIVE,
     *RESOURCES,
     *BACKUPS,
+    *STORES,
     *STANDBY,
     *FENCING,
 )

@@ -217,7 +217,7 @@ def exported_name(family: Metric) -> str:
 
 
 def test_reference_has_the_metrics_of_the_operator_and_the_archiver() -> None:
-    archiver = ArchiverCollector(MagicMock(), MagicMock())
+    archiver = ArchiverCollector(MagicMock(), MagicMock(), 0)
     operator = Metrics()
     families = [*archiver.collect(), *operator.collect(), *operator._durations.collect()]
 

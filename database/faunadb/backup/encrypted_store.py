@@ -61,6 +61,7 @@ from faunadb.backup.stores.object_store import (
     StoreFailed,
     parse_store_url,
 )
+from faunadb.backup.stores.retries import StoreHealth
 from faunadb.errors import Corrupt
 
 SUMMARY_BYTES_MAX = 32 * MIB  # a redacted manifest is less than half the size of the original
@@ -99,6 +100,10 @@ class EncryptedStore:
         """The reason why earlier keys or credentials than the configured ones are in use, or ""."""
         self._keyring()
         return (self._keys and self._keys.warning) or secrets_warning(self._objects)
+
+    @property
+    def health(self) -> StoreHealth:
+        return store_health(self._objects)
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         self._objects.put(key, self._encrypt(key, data))
@@ -228,6 +233,13 @@ class EncryptedStore:
 def secrets_warning(objects: ObjectStore) -> str:
     """Return the `warning` of a store, or "" if it needs neither keys nor credentials."""
     return objects.warning if isinstance(objects, EncryptedStore | CloudObjectStore) else ""
+
+
+def store_health(objects: ObjectStore) -> StoreHealth:
+    """Return the `health` of a store. A folder has no requests, and reports no problem."""
+    return (
+        objects.health if isinstance(objects, EncryptedStore | CloudObjectStore) else StoreHealth()
+    )
 
 
 def root_name_of(url: str) -> str:

@@ -767,6 +767,11 @@ class _StandbyCollector:
             "Objects in the source's store that failed authentication. Reported by the leader.",
             replay.refused_objects if replay else None,
         )
+        yield counter(
+            "standby_store_retries",
+            "Requests to the source's store that the replayer repeated. Reported by the leader.",
+            replay.store_retries if replay else None,
+        )
         yield gauge(
             "standby_replaying",
             "1 if the replayer is running and has no problem. Reported by the leader.",

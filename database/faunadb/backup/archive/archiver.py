@@ -99,7 +99,7 @@ class ArchiveStatus(msgspec.Struct, kw_only=True):
     is_catching_up: bool = False  # entries from before the start may be older than `lag_s`
     gaps: list[Gap] = msgspec.field(default_factory=list)
     problem: str = ""
-    failures: int = 0  # failed polls since the process started
+    failures: int = 0  # failed polls and repeated requests to the store since the process started
     archived_bytes: int = 0  # compressed bytes that were uploaded since then
 
 
@@ -212,7 +212,12 @@ class Archiver:
         self._status.lag_s = round(self._lag.seconds(self._complete_index, time.monotonic()), 1)
         first = self._lag.first_commit
         self._status.is_catching_up = first is None or self._complete_index < first
-        return self._status
+        store = store_health(self._objects)
+        return msgspec.structs.replace(
+            self._status,
+            problem=self._status.problem or store.problem,
+            failures=self._status.failures + store.retries,
+        )
 
     @property
     def is_ready(self) -> bool:

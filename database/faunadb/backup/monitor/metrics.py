@@ -12,20 +12,28 @@ _PREFIX = "faunadb_archiver_"
 
 
 class _Collector:
-    def __init__(self, status: ArchiveStatus | None, recovery: Recovery) -> None:
+    def __init__(self, status: ArchiveStatus | None, recovery: Recovery, retries: int) -> None:
         self._status = status
         self._recovery = recovery
+        self._retries = retries
 
     def collect(self) -> Iterator[Metric]:
         yield from _recovery_metrics(self._recovery)
+        yield CounterMetricFamily(
+            f"{_PREFIX}store_retries",
+            "Requests to the object store that were repeated because they stalled or failed.",
+            float(self._retries),
+        )
         if self._status is not None:
             yield from _archiving_metrics(self._status)
 
 
-def render_archiver_metrics(status: ArchiveStatus | None, recovery: Recovery) -> bytes:
+def render_archiver_metrics(
+    status: ArchiveStatus | None, recovery: Recovery, store_retries: int
+) -> bytes:
     """Return the metrics in the text format. `status` is None if the process does not archive."""
     registry = CollectorRegistry()
-    registry.register(_Collector(status, recovery))
+    registry.register(_Collector(status, recovery, store_retries))
     ProcessCollector(registry=registry)
     return generate_latest(registry)
 

@@ -23,6 +23,7 @@ from faunadb.backup.archive.archiver import LogEvent
 from faunadb.backup.archive.log_source import MemberFailed
 from faunadb.backup.archive_format import ArchiveListing, segments_covering
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
+from faunadb.backup.encrypted_store import store_health
 from faunadb.backup.role_records import UNREADABLE, recorded_role
 from faunadb.backup.standby.archive_reader import ArchiveReader
 from faunadb.backup.standby.batch import Batch, check_source_level
@@ -366,7 +367,8 @@ class Replayer:
             self._log("replay_state", level=level, state=report.state, message=report.message)
 
     def _request(self) -> ReplayRequest:
-        report = replace(self._status.report, delay_s=self._delay_s)
+        retries = store_health(self._objects).retries
+        report = replace(self._status.report, delay_s=self._delay_s, store_retries=retries)
         if time.monotonic() - self._store_busy_since_s > STORE_SILENT_S:
             message = f"The object store has not responded for over {STORE_SILENT_S:g} s."
             return ReplayRequest(replace(report, state="store_unavailable", message=message))

@@ -9,6 +9,7 @@ Object keys are relative to the URL.
 
 Invariants:
 - Only this module imports obstore.
+- Every request to a bucket passes through `retries.Retrier`.
 - Credentials are never command-line arguments. They come from a folder with the files in
   `CREDENTIAL_FILES`. Without a folder, they come from the environment, such as the workload
   identity of the pod.
@@ -25,9 +26,8 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import partial
+from functools import cache, partial
 from http import HTTPStatus
-from itertools import chain, islice
 from pathlib import Path
 from threading import Lock
 from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar
@@ -44,16 +44,17 @@ from obstore.exceptions import (
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from faunadb import syscalls
-from faunadb.backup.stores.store_errors import error_code, summarize
+from faunadb.backup.stores import retries
+from faunadb.backup.stores.retries import Request, Retrier, StoreHealth
+from faunadb.backup.stores.store_errors import error_code, is_rejection, summarize
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.ports import PACE_BYTES
 
 DAMAGED = ".damaged"  # appended to an object's key, it names the record of that object's damage
 REFUSED = ".refused"  # appended in a listing to the key of an object that failed authentication
-TRANSFER_S_MAX = 600  # per object: 64 MiB at 0.1 MiB/s
-RETRY_S_MAX = 60  # for longer outages, the Job is retried
+TRANSFER_S_MAX = 3600  # for one attempt that keeps making progress: 64 MiB at 18 KiB/s
+DOWNLOAD_STEP_BYTES = 64 * 1024  # after which progress is noted
 REJECTED_RETRY_S = 30.0  # after which changed credentials that have failed are tried again
-RETRIES_MAX = 40
 CA_FILE = "ca.crt"
 # For each URL scheme, the alternative sets of files that a credentials folder must contain.
 CREDENTIAL_FILES = {
@@ -125,7 +126,10 @@ class ObjectStore(Protocol):
         ...
 
     def put_new(self, key: str, data: bytes | bytearray) -> None:
-        """Write an object that must not exist yet. Raises `ObjectExists`."""
+        """Write an object that must not exist yet. Raises `ObjectExists`.
+
+        Concurrent writers of the same data may all succeed.
+        """
         ...
 
     def get(self, key: str, bytes_max: int) -> memoryview:
@@ -193,7 +197,7 @@ def open_store(
 ) -> ObjectStore:
     """Open the store at `url`. The CAs in `ca_file` are trusted in addition to the system's.
 
-    `log` gets an event when changed credentials do not work.
+    `log` gets an event for each repeated request, and when changed credentials do not work.
 
     Raises `InvalidStoreConfig`, or OSError if the credentials cannot be read.
     """
@@ -232,7 +236,16 @@ def _read_secrets(kind: str, folder: Path | None, ca_file: Path | None) -> dict[
     return found
 
 
-def _connect(url: StoreUrl, secrets: dict[str, str], attempt_s: float | None) -> _Client:
+class _ClientKind(NamedTuple):
+    """The settings that differ between requests, but that the library fixes for each client."""
+
+    has_read_timeout: bool = True
+    has_checksum: bool = True  # It applies only to uploads to S3.
+
+
+def _connect(
+    url: StoreUrl, secrets: dict[str, str], attempt_s: float | None, kind: _ClientKind
+) -> _Client:
     """Create a client. Without credentials in `secrets`, it finds them in the environment."""
     endpoint = url.options.get("endpoint", "").rstrip("/")
     client: dict[str, Any] = {
@@ -242,20 +255,23 @@ def _connect(url: StoreUrl, secrets: dict[str, str], attempt_s: float | None) ->
     }
     if CA_FILE in secrets:
         client["root_certificate"] = secrets[CA_FILE]
-    retries = RETRIES_MAX if attempt_s is None else 0
-    retry = {"retry_timeout": timedelta(seconds=RETRY_S_MAX), "max_retries": retries}
+    if kind.has_read_timeout:
+        client["read_timeout"] = timedelta(seconds=retries.STALL_S)
     common: dict[str, Any] = {
         "prefix": url.path or None,
         "client_options": client,
-        "retry_config": retry,
+        "retry_config": {"max_retries": 0},
     }
+    if url.kind == "s3" and kind.has_checksum:
+        # Object Lock requires a checksum. This one is free, as the signature needs the same digest.
+        common["checksum_algorithm"] = "SHA256"
     if endpoint:
         common["base_url" if url.kind == "gs" else "endpoint"] = endpoint
     connect = {"s3": _connect_s3, "gs": _connect_gcs, "az": _connect_azure}[url.kind]
     try:
         return connect(url, secrets, common)
     except (BaseError, ValueError) as error:
-        raise InvalidStoreConfig(f"{url.kind}://{url.bucket}: {summarize(str(error))}") from error
+        raise InvalidStoreConfig(f"{url.kind}://{url.bucket}: {summarize(error)}") from error
 
 
 def _connect_s3(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any]) -> _Client:
@@ -266,6 +282,7 @@ def _connect_s3(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any]) 
             "token": secrets.get("session-token"),
             "expires_at": None,
         }
+    common["disable_bulk_delete"] = True  # A bulk deletion always has the checksum header.
     path_style = url.options.get("path_style", "true" if "endpoint" in common else "false")
     return S3Store(
         url.bucket,
@@ -292,8 +309,26 @@ def _connect_azure(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any
     return AzureStore(url.bucket, account_name=url.options["account"], **common)
 
 
-class _Clients:
-    """The client for the configured credentials, and the last ones that have read and written.
+class _Session:
+    """The clients that use one set of credentials. The constructor raises `InvalidStoreConfig`."""
+
+    def __init__(self, url: StoreUrl, secrets: dict[str, str], attempt_s: float | None) -> None:
+        self._clients = cache(partial(_connect, url, secrets, attempt_s))
+        self._clients(_ClientKind())
+
+    def client(self, kind: _ClientKind) -> _Client:
+        try:
+            return self._clients(kind)
+        except InvalidStoreConfig as error:  # A file that the environment names has changed.
+            raise StoreFailed(str(error)) from error
+
+    def reconnect(self) -> None:
+        """Discard the clients, and with them their idle connections."""
+        self._clients.cache_clear()
+
+
+class _Sessions:
+    """The session for the configured credentials, and the last ones that have read and written.
 
     The files are read for each request, because members and archivers run for months. `warning` is
     the reason why earlier credentials are in use, or "". The constructor raises like `open_store`.
@@ -302,7 +337,7 @@ class _Clients:
     def __init__(
         self,
         read_secrets: Callable[[], dict[str, str]],
-        connect: Callable[[dict[str, str]], _Client],
+        connect: Callable[[dict[str, str]], _Session],
         log: Callable[..., None] | None,
     ) -> None:
         self._read_secrets = read_secrets
@@ -312,17 +347,17 @@ class _Clients:
         self._configured = connect(self.secrets)
         self._proved = dict.fromkeys((False, True), self._configured)  # by `writes`
         self.warning, self._retry_at_s = "", 0.0
-        self._read_only: _Client | None = None  # was denied a write that its predecessor could make
+        self._read_only: _Session | None = None  # was denied a write that the previous one made
 
-    def send(self, request: Callable[[_Client], T], *, writes: bool = False) -> T:
+    def send(self, request: Callable[[_Session], T], *, writes: bool = False) -> T:
         """Send a request. If changed credentials fail, repeat it with those that last worked."""
         proved = self._proved[writes]
         try:
-            client = self._reload()
+            session = self._reload()
         except (ValueError, OSError) as error:
             self._warn(str(error))
             return request(proved)
-        if client is not proved and time.monotonic() < self._retry_at_s:
+        if session is not proved and time.monotonic() < self._retry_at_s:
             try:
                 return request(proved)
             except _OUTCOMES:
@@ -330,22 +365,22 @@ class _Clients:
             except (BaseError, OSError):
                 self._retry_at_s = 0.0  # They may have been revoked.
         try:
-            result = request(client)
+            result = request(session)
         except (BaseError, OSError) as error:
-            if client is proved or isinstance(error, _OUTCOMES):
+            if session is proved or isinstance(error, _OUTCOMES):
                 raise
             self._retry_at_s = time.monotonic() + REJECTED_RETRY_S
-            self._warn(summarize(str(error)))
+            self._warn(summarize(error))
             result = request(proved)
             if writes and isinstance(error, PermissionDeniedError):
-                self._read_only = client
+                self._read_only = session
             return result
-        self._proved[writes] = client
-        if writes or client is not self._read_only:
+        self._proved[writes] = session
+        if writes or session is not self._read_only:
             self.warning, self._read_only = "", None
         return result
 
-    def _reload(self) -> _Client:
+    def _reload(self) -> _Session:
         if (secrets := self._read_secrets()) != self.secrets:
             self._configured = self._connect(secrets)
             self.secrets = secrets
@@ -377,13 +412,20 @@ class CloudObjectStore:
     ) -> None:
         self._url = url
         read_secrets = partial(_read_secrets, url.kind, credentials_dir, ca_file)
-        self._clients = _Clients(read_secrets, partial(_connect, url, attempt_s=attempt_s), log)
+        self._sessions = _Sessions(read_secrets, partial(_Session, url, attempt_s=attempt_s), log)
+        self._retrier = Retrier(log, repeats=attempt_s is None)
+        self._log = log
+        self._sends_checksum = True
         self._name = f"{url.kind}://{url.bucket}/{url.path}".rstrip("/")
 
     @property
     def warning(self) -> str:
         """The reason why earlier credentials than the configured ones are in use, or ""."""
-        return self._clients.warning
+        return self._sessions.warning
+
+    @property
+    def health(self) -> StoreHealth:
+        return self._retrier.health
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         try:
@@ -398,7 +440,8 @@ class CloudObjectStore:
         try:
             self._upload(key, data, must_be_new=True)
         except (AlreadyExistsError, PreconditionError):
-            raise ObjectExists(f"{self._name}/{key} exists") from None
+            if not self._has_content(key, data):  # An earlier attempt may have written it.
+                raise ObjectExists(f"{self._name}/{key} exists") from None
         except (BaseError, OSError) as error:
             if _is_unsupported(error):
                 self.put(key, data)
@@ -430,13 +473,7 @@ class CloudObjectStore:
     def get_versioned(self, key: str, bytes_max: int) -> tuple[memoryview, ObjectVersion]:
         """Like `get`, and also return the version that was read."""
         try:
-            found = self._clients.send(lambda client: obstore.get(client, key))
-            if found.meta["size"] > bytes_max:
-                raise ObjectTooLarge(
-                    f"{self._name}/{key} has {found.meta['size']} bytes; the limit is {bytes_max}"
-                )
-            version = ObjectVersion(found.meta["e_tag"] or "", found.meta["version"] or "")
-            return memoryview(found.bytes()), version
+            return self._download(key, bytes_max, {})
         except (BaseError, OSError) as error:
             if (
                 isinstance(error, FileNotFoundError)
@@ -448,35 +485,108 @@ class CloudObjectStore:
     def get_range(self, key: str, start: int, end: int) -> memoryview:
         """Read the bytes from `start` up to `end` of an object that has them."""
         try:
-            request = partial(obstore.get_range, path=key, start=start, end=end)
-            return memoryview(self._clients.send(request))
+            return self._download(key, end - start, {"range": (start, end)})[0]
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
     def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
-        def request(client: _Client) -> Iterator[Any]:
-            pages = iter(obstore.list(client, prefix.rstrip("/") or None, offset=after or None))
-            return chain(tuple(islice(pages, 1)), pages)  # The first page tests the credentials.
-
+        listing = _Listing(prefix, after)
         try:
-            for page in self._clients.send(request):
-                for found in page:
-                    if found["path"] > after:  # some servers ignore the offset
-                        yield StoredObject(found["path"], found["size"])
+            while page := self._send(self._request("LIST", prefix), listing.next_page):
+                yield from page
         except (BaseError, OSError) as error:
             self._fail(prefix, error)
 
     def delete(self, key: str) -> None:
+        request = self._request("DELETE", key)
         try:
-            self._clients.send(lambda client: obstore.delete(client, key), writes=True)
+            self._send(request, lambda client: client.delete(key), writes=True)
         except FileNotFoundError:
             pass
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
+    def _request(self, operation: str, key: str, upload_bytes: int = 0) -> Request:
+        return Request(f"{operation} {self._name}/{key}", upload_bytes)
+
+    def _send(
+        self,
+        request: Request,
+        attempt: Callable[[_Client], T],
+        kind: _ClientKind = _ClientKind(),  # noqa: B008 - it is immutable
+        *,
+        writes: bool = False,
+    ) -> T:
+        def send(session: _Session) -> T:
+            return self._retrier.run(
+                request, lambda: attempt(session.client(kind)), session.reconnect
+            )
+
+        return self._sessions.send(send, writes=writes)
+
+    def _download(self, key: str, bytes_max: int, options: Any) -> tuple[memoryview, ObjectVersion]:
+        request = self._request("GET", key)
+
+        def attempt(client: _Client) -> tuple[memoryview, ObjectVersion]:
+            found = obstore.get(client, key, options=options)
+            start, end = found.range
+            if end - start > bytes_max:
+                raise ObjectTooLarge(
+                    f"{self._name}/{key} has {end - start} bytes; the limit is {bytes_max}"
+                )
+            version = ObjectVersion(found.meta["e_tag"] or "", found.meta["version"] or "")
+            data = bytearray()
+            for chunk in found.stream(DOWNLOAD_STEP_BYTES):
+                data += chunk
+                request.note_progress()
+            return memoryview(data).toreadonly(), version
+
+        return self._send(request, attempt)
+
+    def _has_content(self, key: str, data: bytes | bytearray) -> bool:
+        try:
+            return bytes(self.get(key, len(data))) == data
+        except (ObjectMissing, ObjectTooLarge):
+            return False
+
     def _put(self, key: str, data: bytes | bytearray, mode: Any) -> None:
-        request = partial(obstore.put, path=key, file=data, mode=mode, use_multipart=False)
-        self._clients.send(request, writes=True)
+        """Upload with or without a checksum, whichever the server last accepted.
+
+        Some S3 servers reject the header, and a bucket with Object Lock requires it. Either may
+        change while a process runs, so a rejected upload is always tried in the other form.
+        """
+        has_checksum = self._sends_checksum
+        try:
+            self._put_as(key, data, mode, has_checksum=has_checksum)
+        except BaseError as first:
+            if self._url.kind != "s3" or not is_rejection(first):
+                raise
+            try:
+                self._put_as(key, data, mode, has_checksum=not has_checksum)
+            except BaseError as second:
+                if is_rejection(second) and not _is_unsupported(second):
+                    raise first from None
+                raise
+            self._sends_checksum = not has_checksum
+            if self._log and has_checksum:
+                message = "uploads continue without the header x-amz-checksum-sha256"
+                self._log(
+                    "checksum_rejected", level="warning", message=message, error=summarize(first)
+                )
+
+    def _put_as(self, key: str, data: bytes | bytearray, mode: Any, *, has_checksum: bool) -> None:
+        is_large = len(data) > retries.LARGE_UPLOAD_BYTES
+        request = self._request("PUT", key, len(data) if is_large else 0)
+        options: dict[str, Any] = {"mode": mode, "use_multipart": False}
+
+        def attempt(client: _Client) -> None:
+            if is_large:
+                request.watch_upload(partial(obstore.put_async, client, key, data, **options))
+            else:
+                obstore.put(client, key, data, **options)
+
+        kind = _ClientKind(has_read_timeout=not is_large, has_checksum=has_checksum)
+        self._send(request, attempt, kind, writes=True)
 
     def _upload(self, key: str, data: bytes | bytearray, *, must_be_new: bool) -> None:
         try:
@@ -494,23 +604,28 @@ class CloudObjectStore:
 
         url = self._url
         query = {"uploadType": "media", "name": f"{url.path}/{key}".lstrip("/")}
-        try:
-            response = httpx.post(
-                f"{url.options['endpoint'].rstrip('/')}/upload/storage/v1/b/{url.bucket}/o",
-                params=query | ({"ifGenerationMatch": "0"} if must_be_new else {}),
-                content=bytes(data),
-                verify=ssl.create_default_context(cadata=self._clients.secrets.get(CA_FILE)),
-                timeout=TRANSFER_S_MAX,
-            )
+
+        def attempt(_: _Client) -> None:
+            try:
+                response = httpx.post(
+                    f"{url.options['endpoint'].rstrip('/')}/upload/storage/v1/b/{url.bucket}/o",
+                    params=query | ({"ifGenerationMatch": "0"} if must_be_new else {}),
+                    content=bytes(data),
+                    verify=ssl.create_default_context(cadata=self._sessions.secrets.get(CA_FILE)),
+                    timeout=retries.STALL_S,  # It applies to each read and each write.
+                )
+            except httpx.HTTPError as error:
+                raise ConnectionError(str(error)) from error
             if response.status_code == HTTPStatus.PRECONDITION_FAILED:
-                raise ObjectExists(f"{self._name}/{key} exists")
-            response.raise_for_status()
-        except httpx.HTTPError as error:
-            raise StoreFailed(f"{self._name}/{key}: {summarize(str(error))}") from error
+                raise PreconditionError
+            if not response.is_success:
+                raise OSError(f"status code: {response.status_code} {response.reason_phrase}")
+
+        self._send(self._request("POST", key), attempt, writes=True)
 
     def _exists(self, key: str) -> bool:
         try:
-            self._clients.send(lambda client: obstore.head(client, key))
+            self._send(self._request("HEAD", key), lambda client: client.head(key))
         except FileNotFoundError:
             return False
         except (BaseError, OSError) as error:
@@ -521,7 +636,31 @@ class CloudObjectStore:
         if isinstance(error, StoreFailed):
             raise error
         location = f"{self._name}/{key}".rstrip("/")
-        raise StoreFailed(f"{location}: {summarize(str(error))}") from error
+        raise StoreFailed(f"{location}: {summarize(error)}") from error
+
+
+class _Listing:
+    """A listing that continues after its last key if a request for a page has failed."""
+
+    def __init__(self, prefix: str, after: str) -> None:
+        self._prefix = prefix.rstrip("/") or None
+        self._after = self._last_key = after
+        self._seen: set[str] = set()
+        self._pages: Iterator[Any] | None = None
+
+    def next_page(self, client: _Client) -> list[StoredObject]:
+        """Return some more objects, or none at the end."""
+        offset = self._last_key or None
+        pages = self._pages or iter(obstore.list(client, self._prefix, offset=offset))
+        self._pages = None  # The library's iterator ends after an error.
+        for page in pages:
+            listed = (StoredObject(each["path"], each["size"]) for each in page)
+            # Some servers ignore the offset.
+            if new := [o for o in listed if o.key > self._after and o.key not in self._seen]:
+                self._seen.update(each.key for each in new)
+                self._pages, self._last_key = pages, new[-1].key
+                return new
+        return []
 
 
 def _is_unsupported(error: Exception) -> bool:

@@ -1,4 +1,4 @@
-"""One-line summaries of object store errors, for logs and Kubernetes conditions.
+"""The kinds of object store errors, and one-line summaries for logs and Kubernetes conditions.
 
 The client library reports a failure as text that contains the request URL, the whole response body
 (XML, JSON or a proxy's HTML) and a debug dump. A summary keeps the HTTP status, the service's error
@@ -17,11 +17,26 @@ _STATUS = re.compile(r"status code: ([0-9]{3})( [A-Za-z ]+)?")
 _CODE = re.compile(r'<Code>([\w.]+)</Code>|"error": *"(\w+)"')
 _MESSAGE = re.compile(r'<Message>([^<]*)|"(?:message|error_description)": *"([^"]*)')
 _REQUEST = re.compile(r"Error performing [A-Z]+ (\S+)")  # a signed URL appears as REDACTED
-_CAUSE = re.compile(r'dns error|(?<=message: ")[^"]+|TimedOut')
+_CAUSE = re.compile(r'dns error|(?<=message: ")[^"]+|TimedOut|IncompleteMessage')
 _CERTIFICATE_ERROR = re.compile(r"InvalidCertificate\(\s*(?:Other\(\s*OtherError\(\s*)?(\w+)")
 # Requests for a workload identity token go to these paths, instead of to the store.
 _TOKEN_REQUEST = re.compile(
     r"/latest/(api/token|meta-data)|/computeMetadata/|/oauth2/|AssumeRole|/v1/credentials"
+)
+
+# The library's names for a failed transfer, and for a response that is cut short.
+_BROKEN_TRANSFER = re.compile(r"HttpError|Invalid\w+Response|MissingContentLength")
+_TRANSIENT_STATUS = re.compile(r"408|429|5(?!01)..")
+# S3 uses the status 400 for an upload that arrived incomplete or altered, and 409 for a race.
+_TRANSIENT_CODES = frozenset(
+    {
+        "BadDigest",
+        "ConditionalRequestConflict",
+        "IncompleteBody",
+        "RequestTimeout",
+        "XAmzContentChecksumMismatch",
+        "XAmzContentSHA256Mismatch",
+    }
 )
 
 _CHECK_CREDENTIALS = "check the credentials"
@@ -61,9 +76,29 @@ def error_code(text: str) -> str:
     return _first_group(_CODE, text)
 
 
-def summarize(text: str) -> str:
+def is_stall(error: Exception) -> bool:
+    """Return whether a request was abandoned because of a time limit."""
+    message, debug = _split(error)
+    return isinstance(error, TimeoutError) or ("TimedOut" in debug and not _status(message))
+
+
+def is_transient(error: Exception) -> bool:
+    """Return whether the same request may succeed if it is repeated."""
+    message, debug = _split(error)
+    if status := _status(message):
+        return bool(_TRANSIENT_STATUS.fullmatch(status)) or error_code(message) in _TRANSIENT_CODES
+    return isinstance(error, TimeoutError | ConnectionError) or bool(_BROKEN_TRANSFER.search(debug))
+
+
+def is_rejection(error: Exception) -> bool:
+    """Return whether the server rejected the form of a request, such as one of its headers."""
+    status = _status(_split(error)[0])
+    return status in ("400", "501") and not is_transient(error)
+
+
+def summarize(error: Exception) -> str:
     """Return one line that states the cause of a client library error and what to check."""
-    message, _, debug = text.partition("\n\nDebug source:")
+    message, debug = _split(error)
     request = _REQUEST.search(message)
     status = _STATUS.search(message)
     if status is not None:
@@ -72,6 +107,9 @@ def summarize(text: str) -> str:
         what = f"HTTP {status[1]} {code or (status[2] or '').strip()}".rstrip()
         what += f" ({sentence})" if sentence else ""
         hint = _HINTS_BY_CODE.get(code) or _HINTS_BY_STATUS.get(status[1], "")
+    elif is_stall(error) and "Connect," not in debug:
+        what = "the request timed out without progress"
+        hint = "check the store, and any proxy or load balancer in front of it"
     elif request is not None:
         cause, hint = _connection_failure(debug)
         what = f"cannot connect to {urlsplit(request[1]).netloc or 'the endpoint'} ({cause})"
@@ -93,6 +131,17 @@ def _connection_failure(debug: str) -> tuple[str, str]:
         return f"InvalidCertificate: {reason}", hint
     cause = _first_group(_CAUSE, debug) or "the request failed"
     return cause, "check the endpoint, and that firewalls and NetworkPolicies allow it"
+
+
+def _split(error: Exception) -> tuple[str, str]:
+    """Return the message of an error, and its debug dump or ""."""
+    message, _, debug = str(error).partition("\n\nDebug source:")
+    return message, debug
+
+
+def _status(message: str) -> str:
+    found = _STATUS.search(message)
+    return found[1] if found else ""
 
 
 def _first_group(pattern: re.Pattern[str], text: str) -> str:

@@ -25,7 +25,7 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from faunadb.backup.archive.archive_retention import trim_periodically
 from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
 from faunadb.backup.archive.log_source import LogSource
-from faunadb.backup.encrypted_store import EncryptedStore, root_name_of
+from faunadb.backup.encrypted_store import EncryptedStore, root_name_of, store_health
 from faunadb.backup.manifest import MIB, check_cluster_id
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
@@ -139,7 +139,7 @@ async def _archive(options: dict[str, Any], members: list[str], objects: ObjectS
         checker = StoreChecker(objects, archive.status, archives=not options["check_only"])
         if checker.archives:
             source.archived = lambda: _position(archive)
-        listener = HttpListener(_status_application(archive, checker), HttpLimits())
+        listener = HttpListener(_status_application(archive, checker, objects), HttpLimits())
         port = await listener.start(listen.host, listen.port)
         logger.event("status_server_started", address=(listen.host, port))
         try:
@@ -185,7 +185,9 @@ async def _apply_retention(
     await trim_periodically(objects, cluster_id, logger.event)
 
 
-def _status_application(archive: Archiver, checker: StoreChecker) -> web.Application:
+def _status_application(
+    archive: Archiver, checker: StoreChecker, objects: ObjectStore
+) -> web.Application:
     async def ready(_: web.Request) -> web.Response:
         status = archive.status()
         is_ready = archive.is_ready or not checker.archives
@@ -200,7 +202,9 @@ def _status_application(archive: Archiver, checker: StoreChecker) -> web.Applica
 
     async def metrics(_: web.Request) -> web.Response:
         body = render_archiver_metrics(
-            archive.status() if checker.archives else None, checker.recovery()
+            archive.status() if checker.archives else None,
+            checker.recovery(),
+            store_health(objects).retries,
         )
         return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
 

@@ -742,10 +742,11 @@ def _on_sigterm(_number: int, _frame: object) -> None:
 
 def _without_keys(options: dict[str, Any]) -> ObjectStore:
     """Open the store so that it shows the names of all clusters, whatever their keys."""
-    return _open_store({**options, "encryption_key_dir": None})
+    logger = Logger(options["log_format"], "store")
+    return _open_store({**options, "encryption_key_dir": None}, logger.event)
 
 
-def _open_store(options: dict[str, Any], log: Callable[..., None] | None = None) -> ObjectStore:
+def _open_store(options: dict[str, Any], log: Callable[..., None]) -> ObjectStore:
     """Validate the IDs and open the object store. Exit if an option is invalid."""
     try:
         for name in ("cluster_id", "from_cluster_id"):
@@ -753,7 +754,9 @@ def _open_store(options: dict[str, Any], log: Callable[..., None] | None = None)
                 options[name] = manifest.check_cluster_id(options[name])
         if "backup_id" in options and (options["backup_id"] or "from_cluster" not in options):
             manifest.check_backup_id(options["backup_id"])  # only a restore can omit it
-        objects = open_store(options["store"], options["credentials_dir"], options["store_ca_file"])
+        objects = open_store(
+            options["store"], options["credentials_dir"], options["store_ca_file"], log
+        )
         key_dir = options.get("encryption_key_dir")
         return EncryptedStore(objects, key_dir, root_name_of(options["store"]), log)
     except (InvalidStoreConfig, ValueError) as error:

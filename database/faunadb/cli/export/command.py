@@ -53,11 +53,13 @@ def run_export(
     from faunadb.backup.stores import object_store  # noqa: PLC0415 - see the module's note
     from faunadb.cli.export.source import ExportSource  # noqa: PLC0415
     from faunadb.cli.export.writer import write_export  # noqa: PLC0415
+    from faunadb.server.process.log import Logger  # noqa: PLC0415
 
     if not destination:
         raise click.UsageError("DESTINATION must not be empty")
     url = destination if "://" in destination else Path(destination).resolve().as_uri()
     progress = ProgressLine()
+    log = Logger("text", "store").event
 
     def show(collection: str, documents: int, is_finished: bool) -> None:  # noqa: FBT001
         line = f"{documents:>13,}  {collection}" + ("" if is_finished else " ...")
@@ -65,7 +67,7 @@ def run_export(
 
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)  # removes the files
     try:
-        store = object_store.open_store(url, credentials_dir, store_ca_file)
+        store = object_store.open_store(url, credentials_dir, store_ca_file, log)
         with closing(ExportSource(connection, RETRY_S_MAX)) as source:
             source.discover_members()
             manifests = write_export(

@@ -12,6 +12,7 @@ removes its files, and `faunadb import` refuses those of an export that was kill
 
 import gzip
 import re
+import uuid
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -128,8 +129,9 @@ class _Writer:
 
     def start(self, source: ExportSource, start: ExportStart, path: str, folder: str) -> None:
         """Start the export of a database and its descendants, and write their schemas."""
-        # This fails if another export has begun.
-        self.store.put_new(folder + INCOMPLETE_FILE, _INCOMPLETE_TEXT)
+        # This fails if another export has begun, because the text of its marker differs.
+        marker = _INCOMPLETE_TEXT + f"{uuid.uuid4()}\n".encode()
+        self.store.put_new(folder + INCOMPLETE_FILE, marker)
         database = _Database(source, msgspec.structs.replace(start, schema_files={}), path, folder)
         self.databases.append(database)
         files = start.schema_files

@@ -155,6 +155,7 @@ class ReplayReport(msgspec.Struct, frozen=True):
     has_later_backup: bool = False  # seeding again would get past a gap or a damaged segment
     age_ms: int = 0
     refused_objects: int = 0  # objects of the source that failed authentication
+    store_retries: int = 0  # requests to the store that the replayer has repeated since its start
 
 
 class StandbyReport(msgspec.Struct, frozen=True):

@@ -19,8 +19,10 @@ def gauge(name: str, help_text: str, value: float | None) -> GaugeMetricFamily:
     return GaugeMetricFamily(f"faunadb_{name}", help_text, None if value is None else float(value))
 
 
-def counter(name: str, help_text: str, value: float) -> CounterMetricFamily:
-    return CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+def counter(name: str, help_text: str, value: float | None) -> CounterMetricFamily:
+    """Return a counter with one sample, or with none if `value` does not apply."""
+    sample = None if value is None else float(value)
+    return CounterMetricFamily(f"faunadb_{name}", help_text, value=sample)
 
 
 def gauge_by(name: str, help_text: str, label: str, values: Mapping[Any, float]) -> Metric:

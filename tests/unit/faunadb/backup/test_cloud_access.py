@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from fauna_operator import pki
-from faunadb.backup.stores import object_store
+from faunadb.backup.stores import retries
 from faunadb.backup.stores.object_store import (
     InvalidStoreConfig,
     ObjectMissing,
@@ -73,7 +73,7 @@ def handler(service: Service) -> type[BaseHTTPRequestHandler]:
 
 @pytest.fixture
 def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Service]:
-    monkeypatch.setattr(object_store, "RETRIES_MAX", 0)
+    monkeypatch.setattr(retries, "RETRIES_MAX", 0)
     now = time.time()
     ca = pki.create_ca("test", now)
     issued = pki.issue(ca, cluster_id="ab" * 16, names=("localhost",), now=now)
@@ -199,7 +199,7 @@ def test_workload_identity_is_used_without_credentials(
 
 
 def test_missing_workload_identity_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(object_store, "RETRIES_MAX", 0)
+    monkeypatch.setattr(retries, "RETRIES_MAX", 0)
     monkeypatch.setenv("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1")
     with pytest.raises(StoreFailed, match="cannot obtain credentials from the environment"):
         open_store("s3://b?endpoint=http://127.0.0.1:2").put("x", b"1")
@@ -261,7 +261,7 @@ def test_foreign_object_that_breaks_the_listing_is_named(service: Service, tmp_p
 def test_unreachable_endpoint_is_summarized(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(object_store, "RETRIES_MAX", 0)
+    monkeypatch.setattr(retries, "RETRIES_MAX", 0)
     folder = credentials(tmp_path, sas_token="sig=secret")
     with pytest.raises(StoreFailed) as caught:
         open_store("az://b?account=a&endpoint=http://127.0.0.1:1", folder).put("x", b"1")

@@ -12,8 +12,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
-from faunadb.backup.stores.object_store import CloudObjectStore, InvalidStoreConfig, parse_store_url
+from faunadb.backup.stores.object_store import (
+    CloudObjectStore,
+    InvalidStoreConfig,
+    StoreUrl,
+    parse_store_url,
+)
 from faunadb.cli.importer.errors import ImportFailed
+from faunadb.server.process.log import Logger
 
 # The errors that reading corrupt content raises.
 DAMAGE = (EOFError, gzip.BadGzipFile, zlib.error, UnicodeError)
@@ -133,18 +139,19 @@ def list_files(source: str, credentials_dir: Path | None, ca_file: Path | None) 
 
     Hidden files are left out. Raises `ImportFailed`.
     """
+
+    def bucket(url: StoreUrl) -> CloudObjectStore:
+        return CloudObjectStore(url, credentials_dir, ca_file, None, Logger("text", "store").event)
+
     try:
         url = parse_store_url(source) if "://" in source else None
         if url is None or url.kind == "file":
             files = list(_local_files(Path(source if url is None else url.path)))
         else:
-            files = list(_stored_files(CloudObjectStore(url, credentials_dir, ca_file), ""))
+            files = list(_stored_files(bucket(url), ""))
             if not files and url.path:
                 folder, _, name = url.path.rpartition("/")
-                parent = replace(url, path=folder)
-                files = list(
-                    _stored_files(CloudObjectStore(parent, credentials_dir, ca_file), name)
-                )
+                files = list(_stored_files(bucket(replace(url, path=folder)), name))
     except (InvalidStoreConfig, OSError) as error:
         raise ImportFailed(f"cannot list the source: {error}") from None
     return sorted(files, key=lambda file: file.name)
