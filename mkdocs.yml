@@ -121,6 +121,7 @@ nav:
       - Back up and recover:
           - how-to/backup.md
           - how-to/encrypt-backups.md
+          - how-to/lock-backups.md
           - how-to/restore.md
           - how-to/recover-expired-documents.md
           - how-to/disaster-recovery.md

@@ -173,6 +173,10 @@ ACTIONLINT_FROM_SOURCE = Recipe(  # checks the hosted workflows
 ACTIONLINT_PREBUILT = Recipe(
     "actionlint-prebuilt", "1.7.12", ("actionlint=1.7.12",), result="actionlint"
 )
+RCLONE_FROM_SOURCE = Recipe(  # the manual recovers earlier versions of objects with it
+    "rclone", "1.73.3", ("github.com/rclone/rclone@v1.73.3",), needs=(GO,), result="rclone"
+)
+RCLONE_PREBUILT = Recipe("rclone-prebuilt", "1.73.3", ("rclone=1.73.3",), result="rclone")
 
 PREBUILT = {
     KUBERNETES_FROM_SOURCE: KUBERNETES_PREBUILT,
@@ -181,6 +185,7 @@ PREBUILT = {
     HELM_FROM_SOURCE: HELM_PREBUILT,
     SYFT_FROM_SOURCE: SYFT_PREBUILT,
     ACTIONLINT_FROM_SOURCE: ACTIONLINT_PREBUILT,
+    RCLONE_FROM_SOURCE: RCLONE_PREBUILT,
 }
 
 
@@ -200,6 +205,7 @@ COREDNS = preferred(COREDNS_FROM_SOURCE)
 HELM = preferred(HELM_FROM_SOURCE)
 SYFT = preferred(SYFT_FROM_SOURCE)
 ACTIONLINT = preferred(ACTIONLINT_FROM_SOURCE)
+RCLONE = preferred(RCLONE_FROM_SOURCE)
 KUBECONFORM = Recipe(
     "kubeconform",
     "0.7.0",
