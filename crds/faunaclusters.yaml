@@ -1412,9 +1412,11 @@ spec:
                     default: {}
                   scratchVolume:
                     description: >-
-                      Where a backup holds its unencrypted copy of the data. `EmptyDir` is the
-                      disk of the node. `StorageClass` is a temporary PVC with the classes in
-                      `spec.storage`.
+                      Where a backup, or the restore of one database, holds its unencrypted
+                      copy of the data. `EmptyDir` is the disk of the node, of which the Job
+                      requests as much as the data needs. `StorageClass` is a temporary PVC
+                      with the classes in `spec.storage`. Choose that if the data does not fit
+                      on a node's disk.
                     type: string
                     enum:
                     - EmptyDir

@@ -53,6 +53,7 @@ from faunadb.backup.retention import set_kept
 from faunadb.backup.role_records import record_role
 from faunadb.backup.scratch_copy import ScratchReader, data_pairs
 from faunadb.backup.snapshot_source import FetchedSnapshot, Rejection
+from faunadb.backup.space import require_reservation, require_scratch_space
 from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.verify import (
@@ -138,6 +139,7 @@ def verify_backup(
     if verify == "checksum":
         read_back(context.objects, manifest, context.progress)
     elif verify == "restore":
+        require_reservation(manifest.size_bytes())
         with _scratch(scratch_dir) as folder:
             _restore_in(folder, manifest, context)
 
@@ -363,6 +365,7 @@ def _put_once(objects: ObjectStore, key: str, block: bytes) -> bytes:
 
 def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> None:
     """Run a trial restore in the scratch directory `folder`. Raises `Corrupt` on a mismatch."""
+    require_scratch_space(manifest.size_bytes(), folder)
     files = DirectoryFiles(folder / "restored")
     options = RestoreOptions(
         from_cluster_id=manifest.cluster_id,
@@ -398,9 +401,13 @@ def _scratch(parent: Path | None) -> Iterator[Path]:
 
 
 @contextmanager
-def scratch_state(parent: Path | None) -> Iterator[Engine]:
-    """Yield an empty state in a temporary directory below `parent`, and remove it afterwards."""
+def scratch_state(parent: Path | None, backup: Manifest) -> Iterator[Engine]:
+    """Yield an empty state in a temporary directory below `parent`, and remove it afterwards.
+
+    Raises OSError if the directory has no room for `backup`.
+    """
     with _scratch(parent) as folder:
+        require_scratch_space(backup.size_bytes(), folder)
         (folder / "state").mkdir()
         with closing(LmdbEngines(folder).open("state")) as engine:
             yield engine

@@ -198,6 +198,13 @@ def read_segment(objects: ObjectStore, segment: Segment) -> list[Entry]:
     return get_checked(objects, segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
 
 
+def stored_bytes(plan: Plan, objects: ObjectStore) -> int:
+    """Return the compressed size of the planned segments. Raises `StoreFailed`."""
+    keys = {segment.key for segment in plan.path}
+    listed = objects.list(f"{plan.manifest.cluster_id}/{LOG}") if keys else ()
+    return sum(size_bytes for key, size_bytes in listed if key in keys)
+
+
 def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
     """Return the times of a segment's transactions. Raises `Corrupt` or `StoreFailed`."""
     return _times(_read(objects, segment))

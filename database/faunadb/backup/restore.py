@@ -25,6 +25,7 @@ import msgspec
 from faunadb.backup.archive_format import Incarnation, archive_folder
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair
+from faunadb.backup.space import require_space
 from faunadb.disk.checkpoint import NAME as CHECKPOINT
 from faunadb.disk.checkpoint import Checkpointer, read_description
 from faunadb.disk.crash_marker import has_crashed
@@ -193,6 +194,7 @@ class Restorer:
         """
         check_feature_level(manifest.feature_level, FEATURE_LEVEL)
         self._begin()
+        require_space(manifest.size_bytes(), self._files.free_bytes(), "the data directory")
         identity = Identity(
             cluster_id=self._options.cluster_id,
             member_id=MemberId(self._options.member_id),

@@ -13,10 +13,8 @@ If the pairs do not match the sizes or the state hash, the download begins again
 """
 
 import asyncio
-import errno
 import json
 import math
-import shutil
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import aclosing, closing, suppress
@@ -29,6 +27,7 @@ import aiohttp
 
 from faunadb.backup.progress import Progress
 from faunadb.backup.scratch_copy import ScratchCopy
+from faunadb.backup.space import require_reservation, require_scratch_space
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import synced_in_steps
 from faunadb.disk.stream.blocks import BLOCK_BYTES_MAX, LENGTH, Block, Position, decode, encode
@@ -270,12 +269,8 @@ class _Download:
         self._origin = source
         if self._receiver.received.position.is_started:
             self._clear_state()
-        if first.total_bytes > (free_bytes := shutil.disk_usage(self._folder).free):
-            raise OSError(
-                errno.ENOSPC,
-                f"the snapshot needs {first.total_bytes} bytes of scratch space, but only"
-                f" {free_bytes} are free; give --scratch-dir a larger volume",
-            )
+        require_reservation(first.total_bytes)
+        require_scratch_space(first.total_bytes, self._folder)
         self._progress.stage(
             "download", first.total_bytes, member=source.address, restarts=first.restarts
         )

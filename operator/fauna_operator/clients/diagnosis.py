@@ -106,14 +106,17 @@ def _claims(pod: Object) -> list[str]:
 
 
 async def _unbound_pvc(kube: KubernetesReader, pod: Object) -> Problem | None:
-    """Return the provisioner's report on the first PVC of a pod that is not bound."""
+    """Return why the first PVC of a pod that is not bound cannot be created or provisioned."""
     metadata = pod["metadata"]
     for name in _claims(pod):
         pvc = await kube.get("PersistentVolumeClaim", metadata["namespace"], name)
-        if pvc is None or pvc.get("status", {}).get("phase") != "Pending":
+        if pvc is None:  # A quota can refuse the PVC of an ephemeral volume.
+            events = [e for e in await _events(kube, pod) if e["reason"] == "FailedBinding"]
+        elif pvc.get("status", {}).get("phase") == "Pending":
+            # The WaitFor… events only say that the pod has no node, which has a cause of its own.
+            events = [e for e in await _events(kube, pvc) if not e["reason"].startswith("WaitFor")]
+        else:
             continue
-        # The WaitFor… events only say that the pod has no node, which has a cause of its own.
-        events = [e for e in await _events(kube, pvc) if not e["reason"].startswith("WaitFor")]
         if event := _latest(e for e in events if e.get("type") == "Warning") or _latest(events):
             detail = f"of PVC {name} ({event.get('note', '')})"
             return Problem(metadata["name"], ExternalReason(event["reason"]), detail)

@@ -234,6 +234,7 @@ class SourceCluster(msgspec.Struct, frozen=True):
     template_error: str = ""  # why that template is invalid; "" if it is valid
     scratch: Storage | None = None  # the classes of a backup's scratch PVC; None for an `emptyDir`
     volume_size: str = ""  # of a member, including automatic growth
+    state_bytes: int = 0  # of a member; 0 until one has reported it
 
 
 Micros = Annotated[int, msgspec.Meta(ge=0, le=int(LAST_S) * 1_000_000)]  # since the Unix epoch

@@ -80,6 +80,7 @@ class Job(msgspec.Struct, frozen=True):
     failed: int = 0  # the number of failed pods
     failed_at: float = 0.0  # Unix time; 0 unless `state` is "Failed"
     failed_hash: str = ""  # its template hash if `state` is "Failed", otherwise ""
+    needed_bytes: int = 0  # the scratch space that it needs, if it has failed for lack of it
     deleting: bool = False
     output: str = ""  # the last line of the successful command; "" if it is not available
     problem: Problem | None = None  # why an unfinished Job is not running
@@ -221,6 +222,7 @@ class Disk(msgspec.Struct, frozen=True):
     available_bytes: int = 0  # what may still be used before the member refuses ordinary writes
     writes: str = "all"  # the writes that it has space for: "all", "deletes_only" or "none"
     snapshot_lacking_bytes: int = 0  # the missing space, if it keeps refusing snapshots
+    state_bytes: int = 0  # the size of its state file, including free pages
 
 
 class ReplayReport(msgspec.Struct, frozen=True):

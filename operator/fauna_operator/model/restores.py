@@ -205,6 +205,7 @@ class RestoreChanges(TypedDict, total=False):
     consent: Consent | None
     start_by: str
     source: ExternalBackup | None
+    scratch_bytes: int
     target_index: int
     warnings: tuple[str, ...]
     survivor: str

@@ -5,15 +5,12 @@ is owned by its FaunaBackup and is deleted with it.
 """
 
 import json
-import math
 from collections.abc import Iterable, Mapping
-from fractions import Fraction
 from typing import Any
 
 from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.api.backup import Record, RecordedRetention
-from fauna_operator.model.api.cluster.members import Storage
-from fauna_operator.model.api.cluster.status import cluster_status
+from fauna_operator.model.api.cluster.status import cluster_status, internal
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import epoch, iso, quantity, seconds, whole_seconds
@@ -23,8 +20,14 @@ from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.references import Referents
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
-from fauna_operator.render.identity import claim_spec
 from fauna_operator.render.pods import TLS_DIR, job_resources
+from fauna_operator.render.scratch import (
+    MOUNT,
+    SCRATCH,
+    SCRATCH_JOB_TTL_S,
+    estimated_bytes,
+    scratch_volume,
+)
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import (
     BACKOFF_LIMIT,
@@ -34,9 +37,7 @@ from fauna_operator.render.workloads import (
     with_early_eviction,
 )
 
-SCRATCH = "/scratch"
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
-SCRATCH_JOB_TTL_S = 300  # a finished pod keeps its PVC; a result that is lost is produced again
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 EXPIRY_INTERVAL_S = 3_600
 MOVE_RETRY_S = 3_600  # Kubernetes then removes a failed Job, and the operator creates the next
@@ -79,6 +80,7 @@ def parse_cluster(
         template_error=template_error(desired.spec, "backup"),
         scratch=volumes if desired.spec.backup.scratch_volume == "StorageClass" else None,
         volume_size=status.get("volumeSize") or volumes.size,
+        state_bytes=internal(status).get("stateBytes", 0),
     )
 
 
@@ -86,11 +88,13 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     """Return the Job that takes the backup, or verifies an inherited one, within `remaining_s`."""
     spec = backup.spec
     record = backup.record
-    volumes = [_scratch_volume(backup, cluster)]
-    mounts: list[Manifest] = [{"name": "scratch", "mountPath": SCRATCH}]
+    size_bytes = _scratch_bytes(backup, cluster)
+    volumes = [scratch_volume(cluster.scratch, size_bytes)] if size_bytes else []
+    mounts: list[Manifest] = [MOUNT] if size_bytes else []
     if record.inherited:
-        args = ["backup", "verify", *_backup_id_args(backup), f"--scratch-dir={SCRATCH}"]
-        args += ["--restore", "--skip-archive"] if spec.verify == "Restore" else []
+        args = ["backup", "verify", *_backup_id_args(backup)]
+        if spec.verify == "Restore":
+            args += [f"--scratch-dir={SCRATCH}", "--restore", "--skip-archive"]
     else:
         args = _backup_args(backup, cluster)
         tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
@@ -107,26 +111,22 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         may_overlap=True,
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
+        scratch_bytes=size_bytes,
     )
 
 
-def _scratch_volume(backup: Backup, cluster: SourceCluster) -> Manifest:
-    """Return the space for the snapshot, and for a second copy if the Job restores one."""
-    copies = 2 if backup.spec.verify == "Restore" or _checks_archive(backup, cluster) else 1
-    return scratch_volume(cluster.scratch, copies * quantity(cluster.volume_size))
-
-
-def scratch_volume(volumes: Storage | None, size_bytes: Fraction) -> Manifest:
-    """Return a Job's temporary space: a PVC of the class in `volumes`, or else an `emptyDir`.
-
-    The PVC has no cluster label, which would protect it from deletion like that of a member.
-    """
-    if volumes is None:
-        return {"name": "scratch", "emptyDir": {}}
-    metadata = {"labels": {names.COMPONENT: "scratch"}}
-    size = f"{math.ceil(size_bytes / 2**20)}Mi"
-    claim = {"metadata": metadata, "spec": claim_spec(volumes, size)}
-    return {"name": "scratch", "ephemeral": {"volumeClaimTemplate": claim}}
+def _scratch_bytes(backup: Backup, cluster: SourceCluster) -> int:
+    """Return the space for the Job's copy of the data, or 0 if it only compares checksums."""
+    record = backup.record
+    restores = backup.spec.verify == "Restore"
+    if record.inherited and not restores:
+        return 0
+    is_own = record.cluster_id == cluster.cluster_id
+    size_bytes = estimated_bytes(cluster.state_bytes if is_own else 0, record.scratch_bytes)
+    if cluster.scratch is None:
+        return size_bytes
+    copies = 2 if restores or _checks_archive(backup, cluster) else 1
+    return max(size_bytes, int(copies * quantity(cluster.volume_size)))
 
 
 def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
@@ -421,6 +421,7 @@ def _job(
     may_overlap: bool,
     backoff_limit: int,
     deadline_s: float,
+    scratch_bytes: int = 0,
 ) -> Manifest:
     has_own_pvc = any("ephemeral" in volume for volume in pod["volumes"])
     return job(
@@ -433,6 +434,7 @@ def _job(
         finished_ttl_s=SCRATCH_JOB_TTL_S if has_own_pvc else FINISHED_JOB_TTL_S,
         fails_fast=True,
         survives_disruption=True,
+        scratch_bytes=scratch_bytes,
     )
 
 

@@ -23,10 +23,16 @@ from fauna_operator.model.certificates import LOAD
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.restores import LATEST, RestoreRequest
 from fauna_operator.model.role_changes import RoleChange
-from fauna_operator.render.backups import SCRATCH, SCRATCH_JOB_TTL_S, scratch_volume
 from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR, TLS_DIR, member_resources
+from fauna_operator.render.scratch import (
+    MOUNT,
+    SCRATCH,
+    SCRATCH_JOB_TTL_S,
+    estimated_bytes,
+    scratch_volume,
+)
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import PodSettings, command_pod, job
 
@@ -62,6 +68,7 @@ class LoadJobSpec(msgspec.Struct, frozen=True):
     expected_target: Manifest
     settings: Manifest  # the fields to override in the restored `Database` document
     dry_run: bool
+    source_bytes: int = 0  # the size of the source cluster's state; 0 if it is unknown
 
 
 def restore_pvc(
@@ -257,7 +264,9 @@ def load_job(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -
     access = store_access(source.storage.with_keys_of(spec.backup.storage).as_dict, writes=False)
     flags = [*_source_flags(desired, source), *_load_flags(desired, request, job_spec)]
     has_pvc = spec.backup.scratch_volume == "StorageClass"
-    size_bytes = quantity(job_spec.volume_size or spec.storage.size)
+    size_bytes = estimated_bytes(job_spec.source_bytes, request.status.scratch_bytes)
+    if has_pvc:
+        size_bytes = max(size_bytes, int(quantity(job_spec.volume_size or spec.storage.size)))
     tls = {"secretName": names.client_secret(desired.name, LOAD), "defaultMode": 0o440}
     pod = command_pod(
         PodSettings.of_members(spec),
@@ -271,7 +280,7 @@ def load_job(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -
         ],
         mounts=[
             {"name": "tls", "mountPath": TLS_DIR, "readOnly": True},
-            {"name": "scratch", "mountPath": SCRATCH},
+            MOUNT,
             {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
             *access.mounts,
         ],
@@ -292,6 +301,7 @@ def load_job(desired: Desired, request: RestoreRequest, job_spec: LoadJobSpec) -
         finished_ttl_s=SCRATCH_JOB_TTL_S if has_pvc else None,
         fails_fast=True,
         survives_disruption=True,
+        scratch_bytes=size_bytes,
     )
 
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from fauna_operator.model import Spec, names
 from fauna_operator.model.objects import CONTAINER, Manifest, Object
 from fauna_operator.render.customize import customize_workload
+from fauna_operator.render.scratch import RESERVED_VARIABLE, reservation
 from fauna_operator.render.security import container_security_context, pod_security_context
 
 BACKOFF_LIMIT = 3
@@ -83,6 +84,12 @@ def with_early_eviction(pod: Manifest) -> Manifest:
     return {**pod, "tolerations": tolerations}
 
 
+def _with_variable(pod: Manifest, variable: Manifest) -> Manifest:
+    (container,) = pod["containers"]
+    env = [*container.get("env", ()), variable]
+    return {**pod, "containers": [{**container, "env": env}]}
+
+
 def job(
     metadata: Manifest,
     pod: Manifest,
@@ -94,13 +101,14 @@ def job(
     finished_ttl_s: int | None = None,
     fails_fast: bool = False,
     survives_disruption: bool = False,
+    scratch_bytes: int = 0,
 ) -> Manifest:
     """Return a Job that runs the result of `command_pod`, with the user's `template` applied.
 
     The pods get the labels in `metadata`. A duration of None is unlimited. If it
     `fails_fast`, the code `EX_USAGE` or `PERMANENT_EXIT_CODE` fails the Job without a retry. If
     it `survives_disruption`, an evicted pod does not count as a failure, and is replaced only after
-    it has terminated.
+    it has terminated. `scratch_bytes` are reserved in the pod's volume `scratch`.
 
     `may_overlap` declares that a pod on an unreachable node does no damage if it continues at any
     later time. The Job controller then deletes the Job, and its owner must create it again.
@@ -110,10 +118,10 @@ def job(
         metadata = {**metadata, "annotations": annotations}
         pod = with_early_eviction(pod)
     rules: list[Manifest] = []
+    if scratch_bytes:
+        pod = _with_variable(pod, {"name": RESERVED_VARIABLE, "value": str(scratch_bytes)})
     if fails_fast:
-        (container,) = pod["containers"]
-        env = [*container.get("env", ()), PERMANENT_CODE_ENV]
-        pod = {**pod, "containers": [{**container, "env": env}]}
+        pod = _with_variable(pod, PERMANENT_CODE_ENV)
         values = [EX_USAGE, PERMANENT_EXIT_CODE]
         codes = {"containerName": CONTAINER, "operator": "In", "values": values}
         rules.append({"action": "FailJob", "onExitCodes": codes})
@@ -134,4 +142,9 @@ def job(
         "metadata": metadata,
         "spec": {field: value for field, value in spec.items() if value is not None},
     }
-    return customize_workload(manifest, template)
+    customized = customize_workload(manifest, template)
+    if not scratch_bytes:
+        return customized
+    return customize_workload(
+        customized, reservation(customized["spec"]["template"], scratch_bytes)
+    )

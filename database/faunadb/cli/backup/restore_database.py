@@ -34,6 +34,7 @@ from faunadb.backup.manifest import check_cluster_id
 from faunadb.backup.progress import LogEvent
 from faunadb.backup.restore import load_backup
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
+from faunadb.backup.space import require_reservation
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.run import (
     count_expired,
@@ -304,7 +305,8 @@ def _scratch_copy(context: BackupContext, point: RestorePoint, options: Options)
     manifest = point.manifest
     plan = replay.make_plan(objects, manifest, point.target)
     expired = count_expired(manifest, point.target)
-    with scratch_state(options["scratch_dir"]) as engine:
+    require_reservation(manifest.size_bytes() + replay.stored_bytes(plan, objects))
+    with scratch_state(options["scratch_dir"], manifest) as engine:
         base = verify.base_pairs(objects, manifest, context.progress)
         load_backup(engine, manifest, expired.observe(base))
         replay.apply(plan, objects, engine, context.progress, expired.add_transactions)

@@ -53,6 +53,7 @@ from faunadb.backup.restore import (
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.role_records import has_moved, mark_moved, recorded_role
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
+from faunadb.backup.space import NotReserved
 from faunadb.backup.standby.source import seed_catalog
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import (
@@ -716,6 +717,8 @@ def run_command(
         code = USAGE if error.reason in USAGE_ERRORS else 1
         is_permanent = isinstance(error, TargetUnreachable) and not error.is_transient
         fail(code, error.reason, error.detail, is_permanent=is_permanent)
+    except NotReserved as error:
+        fail(1, "not_reserved", str(error), is_permanent=True, needed_bytes=error.needed_bytes)
     except DirectoryTaken as error:
         fail(1, "directory_taken", str(error), is_permanent=True)
     except (MemberRefused, CopyOutrun) as error:

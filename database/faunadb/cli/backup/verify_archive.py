@@ -148,7 +148,7 @@ class _Verification:
             self._check_segments(replay.make_plan(self._objects, first, target))
             self.done.add(first.backup_id)
             self._check_parts(chain[0])
-        with scratch_state(self._scratch) as engine:
+        with scratch_state(self._scratch, chain[0]) as engine:
             load_backup(engine, chain[0], base_pairs(self._objects, chain[0], self._progress))
             for start, end in zip(chain, [*chain[1:], None], strict=True):
                 self._replay(engine, start, end, last_index)

@@ -24,20 +24,23 @@ VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated file
 TERMINATION_MESSAGE = Path("/dev/termination-log")  # exists only in a Kubernetes container
 
 
-class Failure(msgspec.Struct, frozen=True):
+class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
     """The last line of a process that fails. `reason` is a short code and `detail` a message."""
 
     reason: str
     detail: str
+    needed_bytes: int = 0  # the scratch space with which another attempt can succeed
 
 
-def fail(code: int, reason: str, detail: str, *, is_permanent: bool = False) -> NoReturn:
+def fail(
+    code: int, reason: str, detail: str, *, is_permanent: bool = False, needed_bytes: int = 0
+) -> NoReturn:
     """Report a `Failure` and raise SystemExit.
 
     A failure is permanent if the same command would fail again at any later time, as a usage error
     always does. A number from 1 to 255 in `PERMANENT_CODE_VARIABLE` then replaces `code`.
     """
-    _report(reason, detail)
+    _report(Failure(reason, detail, needed_bytes))
     requested = os.environ.get(PERMANENT_CODE_VARIABLE, "")
     if (is_permanent or code == USAGE) and requested in map(str, range(1, 256)):
         code = int(requested)
@@ -55,7 +58,7 @@ def finish(result: msgspec.Struct | dict[str, Any]) -> None:
 
 def halt(code: int, reason: str, detail: str) -> NoReturn:
     """Like `fail`, but exit immediately. Use it in callbacks, whose exceptions the loop catches."""
-    _report(reason, detail)
+    _report(Failure(reason, detail))
     sys.stderr.flush()
     os._exit(code)
 
@@ -69,8 +72,8 @@ def primary_exception(group: BaseExceptionGroup[BaseException]) -> BaseException
     return next((leaf for leaf in leaves if isinstance(leaf, Corrupt)), leaves[0])
 
 
-def _report(reason: str, detail: str) -> None:
-    line = json.dumps(msgspec.to_builtins(Failure(reason, detail)))
+def _report(failure: Failure) -> None:
+    line = json.dumps(msgspec.to_builtins(failure))
     sys.stderr.write(line + "\n")
     if TERMINATION_MESSAGE.exists():
         TERMINATION_MESSAGE.write_text(line)

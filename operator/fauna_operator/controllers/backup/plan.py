@@ -485,7 +485,7 @@ def record_outcome(view: View) -> RuleResult:
         verb = "verifying" if view.backup.inherited else "taking"
         return _wait_for_job(job, BackupPhase.RUNNING, f"{verb} the backup")
     if job.state == "Failed":
-        return (_failed(view, job.message or job.reason),)
+        return _reserve_more(view, job) or (_failed(view, job.message or job.reason),)
     result = job.result(BackupResult)
     if result.backup_id is None:
         return (_delete(job, "its result is no longer available; running it again"),)
@@ -493,6 +493,20 @@ def record_outcome(view: View) -> RuleResult:
     # The finalizer goes first. On a completed backup, it shows that the cluster was unprotected.
     is_released = view.reason_to_retain and view.backup.has_finalizer and not outcome.record.error
     return (RemoveFinalizer("no data to delete"), outcome) if is_released else (outcome,)
+
+
+def _reserve_more(view: View, job: Job) -> RuleResult:
+    """Record the scratch space that a failed Job has asked for, and then replace the Job."""
+    record = view.backup.record
+    cluster = view.observed.cluster
+    if not job.needed_bytes or cluster is None:
+        return None
+    why = f"reserve {format_size(job.needed_bytes)} of scratch space"
+    if job.needed_bytes > record.scratch_bytes:
+        larger = msgspec.structs.replace(record, scratch_bytes=job.needed_bytes)
+        return (PersistRecord(larger, why),)
+    wanted = backup_job(view.backup, cluster, view.remaining_s)
+    return (_delete(job, why),) if supersedes(wanted, job.failed_hash) else None
 
 
 def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:

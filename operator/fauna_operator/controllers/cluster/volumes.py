@@ -9,6 +9,7 @@ Note: messages contain no byte counts. The status would otherwise be rewritten a
 import math
 
 from fauna_operator.model import Desired, Observed, Pvc
+from fauna_operator.model.api.cluster.status import internal
 from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.enums import Reason
@@ -25,6 +26,7 @@ GROWTH_FACTOR = 1.5  # large steps, because some providers allow only a few expa
 # 1 / GROWTH_FACTOR and the share that remains after a file system's own overhead.
 EXPANDED_SHARE = 0.72
 MIB = 2**20
+STATE_STEP_BYTES = 16 * MIB
 
 
 def volume_state(observed: Observed, member_id: int) -> str:
@@ -46,6 +48,18 @@ def volume_state(observed: Observed, member_id: int) -> str:
     share = RECOVERED_SHARE if previous in (NEARLY_FULL, FULL) else NEARLY_FULL_SHARE
     is_low = response.disk.available_bytes < share * _usable_bytes(observed, pvc)
     return NEARLY_FULL if is_low else HEALTHY
+
+
+def state_bytes(observed: Observed) -> int:
+    """Return an upper bound of the size of each member's state, or 0 if none was ever reported.
+
+    The bound changes in steps, because each change rewrites the status and replaces waiting Jobs.
+    """
+    previous = internal(observed.status).get("stateBytes", 0)
+    largest = max((each.disk.state_bytes for each in observed.responses.values()), default=0)
+    bound = math.ceil(largest * 9 / 8 / STATE_STEP_BYTES) * STATE_STEP_BYTES
+    is_close = largest <= previous <= bound * 4 / 3
+    return previous if is_close or not largest else bound
 
 
 def target_size(desired: Desired, observed: Observed) -> str:

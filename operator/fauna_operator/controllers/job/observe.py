@@ -16,9 +16,11 @@ from fauna_operator.controllers.job.outcome import (
 from fauna_operator.model import Job, names
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.objects import Object, termination
+from fauna_operator.model.objects import Manifest, Object, termination
+from fauna_operator.model.problems import Problem
 from fauna_operator.model.results.failure import Failure, last_line
 from fauna_operator.render.ownership import belongs_to_cluster
+from fauna_operator.render.scratch import NODE_DISK, node_disk
 
 DETAIL_CHARS_MAX = 500  # of a last line that is not a `Failure`
 
@@ -62,8 +64,26 @@ async def observe_job(
         return parsed
     own_pods = job_pods(job, pods)
     problem = await diagnose_job(kube, job, own_pods)
+    if problem is not None and NODE_DISK in problem.detail:
+        problem = _with_scratch_advice(problem, job["spec"]["template"])
     blocked = blocked_hash(job, own_pods, problem)
     return msgspec.structs.replace(parsed, problem=problem, blocked_hash=blocked)
+
+
+def _with_scratch_advice(problem: Problem, pod: Manifest) -> Problem:
+    """Add the size and the remedy to the problem of a pod that has its scratch space on a node."""
+    if not any(each["name"] == "scratch" and "emptyDir" in each for each in pod["spec"]["volumes"]):
+        return problem
+    advice = (
+        f"(the Job needs {node_disk(pod, 'requests')} of its node's disk; make room, or set "
+        "spec.backup.scratchVolume of the FaunaCluster to StorageClass)"
+    )
+    return msgspec.structs.replace(problem, detail=f"{advice} {problem.detail}")
+
+
+def _needed_bytes(pods: Sequence[Object]) -> int:
+    failures = (Failure.from_message(termination(pod).get("message", "")) for pod in pods)
+    return max((each.needed_bytes for each in failures), default=0)
 
 
 def parse_job(
@@ -87,6 +107,7 @@ def parse_job(
         failed=int(status.get("failed", 0)),
         failed_at=epoch(failed_at) if failed_at and state == "Failed" else 0.0,
         failed_hash=annotations.get(names.TEMPLATE_HASH, "") if state == "Failed" else "",
+        needed_bytes=_needed_bytes(job_pods(job, pods)) if state == "Failed" else 0,
         deleting="deletionTimestamp" in metadata,
         output=last_line(success_message(job, pods) or ""),
     )

@@ -10,6 +10,7 @@ from fauna_operator.model.actions import IssueClientCertificate
 from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.api.units import format_size
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import AnyReason, Reason, RestorePhase
@@ -58,6 +59,7 @@ class Observation(msgspec.Struct, frozen=True):
     destination: Destination | Blocked | None = None  # `Blocked` if the cluster cannot be queried
     has_load_certificate: bool = False
     load_job: Job | None = None
+    source_bytes: int = 0  # the state of the source of a database; 0 unless it is in the namespace
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -86,12 +88,24 @@ def run_job(
         conflict = conflict_message("Job", job.name, request.cluster)
         return wait(request, now, why if job.pvc_uid else conflict)
     if job.state == "Failed":
-        return fail(request, now, f"Job {job.name} failed: {job.message}")
+        return _after_failure(request, job, manifest, now)
     if job.blocked_hash and supersedes(manifest(), job.blocked_hash):
         return Step(delete=job)
     is_loading = request.status.phase == RestorePhase.LOADING
     activity = f"loading {request.database_path}" if is_loading else "validating the backup"
     return wait(request, now, job.progress(activity), job.cause)
+
+
+def _after_failure(
+    request: RestoreRequest, job: Job, manifest: Callable[[], Manifest], now: float
+) -> Step:
+    """Fail the restore, unless the Job has asked for scratch space that another Job would have."""
+    if job.needed_bytes > request.status.scratch_bytes:
+        why = f"Job {job.name} starts again with {format_size(job.needed_bytes)} of scratch space"
+        return update_status(request, now, message=why, scratch_bytes=job.needed_bytes)
+    if job.needed_bytes and supersedes(manifest(), job.failed_hash):
+        return Step() if job.deleting else Step(delete=job)
+    return fail(request, now, f"Job {job.name} failed: {job.message}")
 
 
 def wait(request: RestoreRequest, now: float, message: str, cause: AnyReason | None = None) -> Step:

@@ -137,6 +137,10 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     started_at: Time = ""
     """The time when the backup started."""
 
+    scratch_bytes: Annotated[Int64, INTERNAL] = 0
+    """The scratch space that a Job has asked for, because its reservation was too small for the
+    data. The later Jobs reserve it."""
+
     attempts: int = 0
     """The number of attempts made."""
 

@@ -337,6 +337,10 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     source: Annotated[ExternalBackup, UNVALIDATED] | None = None
     """The location of the backup, as resolved when the restore was accepted."""
 
+    scratch_bytes: Annotated[Int64, INTERNAL] = 0
+    """The scratch space that a Job has asked for, because its reservation was too small for the
+    data. The later Jobs reserve it."""
+
     target_index: Int64 = 0
     """The Raft index that was selected for `latest`. Every attempt restores this index. It is
     normally not set for a target time, which can lie within a log entry."""

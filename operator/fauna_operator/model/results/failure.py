@@ -1,5 +1,7 @@
 """The error in the termination message of a Job or a member."""
 
+from typing import Annotated
+
 import msgspec
 
 
@@ -8,6 +10,7 @@ class Failure(msgspec.Struct, frozen=True):
 
     reason: str = ""  # a short code, such as "store"
     detail: str = ""
+    needed_bytes: Annotated[int, msgspec.Meta(ge=0, le=2**50)] = 0  # of scratch space
 
     @classmethod
     def from_message(cls, message: str, chars_max: int | None = None) -> "Failure":

@@ -130,6 +130,14 @@ def test_unbound_pvc_is_explained_by_its_provisioner(reason: str, expected: str)
     assert expected == str(asyncio.run(diagnose_pod(env, pod(UNSCHEDULABLE, node=""))))
 
 
+def test_pvc_that_a_quota_refuses_is_explained_by_the_event_of_its_pod() -> None:
+    env = environment(event("p", "FailedBinding", "exceeded quota"))
+
+    problem = asyncio.run(diagnose_pod(env, pod(UNSCHEDULABLE, node="")))
+
+    assert "p: FailedBinding of PVC data (exceeded quota)" == str(problem)
+
+
 def test_failed_create_is_reported_only_until_the_job_has_a_newer_pod() -> None:
     env, job = environment(event("j", "FailedCreate", QUOTA, age_s=8)), {"metadata": metadata("j")}
 

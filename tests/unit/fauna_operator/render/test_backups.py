@@ -9,6 +9,7 @@ from fauna_operator.model.api.backup import Record
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.backups import Backup, SourceCluster
 from fauna_operator.render.backups import backup_job, delete_job
+from fauna_operator.render.scratch import RESERVED_VARIABLE
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV
 from support.k8s.fake_jobs import CLUSTER_ID, STORAGE, backup
 
@@ -83,7 +84,8 @@ def test_jobs_meet_restricted_pod_security_standard(storage: dict[str, Any], ver
     assert not container["securityContext"]["allowPrivilegeEscalation"]
     assert {"drop": ["ALL"]} == container["securityContext"]["capabilities"]
     assert container["securityContext"]["readOnlyRootFilesystem"]
-    assert [PERMANENT_CODE_ENV] == container["env"], "credentials are files"
+    variables = [each for each in container["env"] if each["name"] != RESERVED_VARIABLE]
+    assert [PERMANENT_CODE_ENV] == variables, "credentials are files"
     mounted = {mount["name"] for mount in container["volumeMounts"]}
     assert mounted == {volume["name"] for volume in spec["volumes"]}
 

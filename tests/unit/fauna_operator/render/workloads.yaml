@@ -1,5 +1,5 @@
-encrypted: {archive: ca502d4313ca, backup: c9579f966e04, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
-  listing: a72b1d57994a, load: 2020f6f188e9, restore: 7d72adb1c4ad, validate: daafa637beab}
+encrypted: {archive: ca502d4313ca, backup: 1989942f5462, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
+  listing: a72b1d57994a, load: d40e31d83de3, restore: 7d72adb1c4ad, validate: daafa637beab}
 minimal:
   archive:
     apiVersion: apps/v1
@@ -72,7 +72,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: a77cfe682107}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: fc6c4a0d2266}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: backup}
       name: one-backup
@@ -118,13 +118,14 @@ minimal:
               --cluster-name=default/orders, --verify=checksum, --prefer=follower, --scratch-dir=/scratch,
               '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
             env:
+            - {name: FAUNADB_SCRATCH_RESERVED_BYTES, value: '134217728'}
             - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
             resources:
               limits: {memory: 1Gi}
-              requests: {cpu: 50m, ephemeral-storage: 64Mi, memory: 256Mi}
+              requests: {cpu: 50m, ephemeral-storage: 192Mi, memory: 256Mi}
             securityContext:
               allowPrivilegeEscalation: false
               capabilities:
@@ -315,7 +316,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/pvc-uid: u, fauna.dev/template-hash: 241df6ed91bc}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/pvc-uid: u, fauna.dev/template-hash: e50b54f4c074}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: load}
       name: l
       namespace: default
@@ -345,13 +346,14 @@ minimal:
               --from-database=shop, --database=shop, '--members=orders-members.default.svc:8444', --tls-dir=/etc/faunadb/tls,
               --cluster-id=c, --scratch-dir=/scratch, --operation-id=u]
             env:
+            - {name: FAUNADB_SCRATCH_RESERVED_BYTES, value: '134217728'}
             - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
             resources:
               limits: {memory: 1Gi}
-              requests: {cpu: 500m, ephemeral-storage: 64Mi, memory: 1Gi}
+              requests: {cpu: 500m, ephemeral-storage: 192Mi, memory: 1Gi}
             securityContext:
               allowPrivilegeEscalation: false
               capabilities:
@@ -507,9 +509,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 075d0d1fa80c, backup: af1df9c1d9bd, delete: aec590914d88, inspect: 12a1b4e2ba8b,
-  listing: 47bf0e1776b4, load: 88c0112adcf9, restore: 7b315460b9cf, validate: 8d7de0908fb9}
-templated: {archive: 0cb8903da997, backup: f9c3c0e73b46, delete: 4f00abba3385, inspect: c25679e82985,
-  listing: 09bc72ad3d79, load: 7a52cd34efdb, restore: 602a45a075cf, validate: fedaf5857ae6}
-volume: {archive: 595da3879180, backup: 99ca5d2851ae, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
-  load: bd9fe50304a4, restore: e1b11421d115, validate: 5718bd043ef8}
+scheduled: {archive: 075d0d1fa80c, backup: d552d835cbd1, delete: aec590914d88, inspect: 12a1b4e2ba8b,
+  listing: 47bf0e1776b4, load: 024e79395b2b, restore: 7b315460b9cf, validate: 8d7de0908fb9}
+templated: {archive: 0cb8903da997, backup: 9a15be6e4afc, delete: 4f00abba3385, inspect: c25679e82985,
+  listing: 09bc72ad3d79, load: d4aca1874996, restore: 602a45a075cf, validate: fedaf5857ae6}
+volume: {archive: 595da3879180, backup: cee66bc37d38, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
+  load: 47c00a17bbb6, restore: e1b11421d115, validate: 5718bd043ef8}

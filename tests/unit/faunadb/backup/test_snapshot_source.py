@@ -28,6 +28,7 @@ from faunadb.backup.snapshot_source import (
     admin_address,
     rank_candidates,
 )
+from faunadb.backup.space import RESERVED_VARIABLE, NotReserved
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.backup.verify import find_manifest, object_names
 from faunadb.cli.dev_ca import write_dev_ca
@@ -247,6 +248,15 @@ async def test_download_fails_at_once_if_the_scratch_volume_is_too_small(
     monkeypatch.setattr("shutil.disk_usage", lambda _: Mock(free=1000))
     async with serving(tls, FakeMember(report(2))) as source:
         with pytest.raises(OSError, match="only 1000 are free"):
+            await source.fetch(tmp_path, progress)
+
+
+async def test_download_fails_at_once_if_too_little_space_is_reserved(
+    tls: Path, tmp_path: Path, progress: Progress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(RESERVED_VARIABLE, "1000")
+    async with serving(tls, FakeMember(report(2))) as source:
+        with pytest.raises(NotReserved, match="only 1000 are reserved"):
             await source.fetch(tmp_path, progress)
 
 

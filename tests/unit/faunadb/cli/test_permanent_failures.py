@@ -14,6 +14,7 @@ from click.testing import CliRunner
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV, PERMANENT_EXIT_CODE
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.snapshot_source import MemberRefused, NoMemberAvailable
+from faunadb.backup.space import NotReserved
 from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, record_damage
 from faunadb.cli.backup import run as backup_commands
 from faunadb.cli.main import commands
@@ -105,6 +106,7 @@ ERRORS: list[tuple[Exception, str, int, bool]] = [
     (StoreFailed("cannot connect"), "store", 74, TRANSIENT),
     (NoMemberAvailable("no response"), "no_member", 74, TRANSIENT),
     (OSError(errno.ENOSPC, "no space"), "io", 74, TRANSIENT),
+    (NotReserved(2, 1), "not_reserved", 1, PERMANENT),
     (DirectoryInUse("locked"), "in-use", 74, TRANSIENT),
     (CopyOutrun("too slow"), "backup_outrun", 1, TRANSIENT),
     (Corrupt("state_hash", "one member is damaged"), "state_hash", 78, TRANSIENT),

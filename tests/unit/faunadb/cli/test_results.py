@@ -13,6 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from faunadb.backup.archive.log_source import LogSource
+from faunadb.backup.space import RESERVED_VARIABLE
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli import results
 from faunadb.cli.main import commands
@@ -50,6 +51,9 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
     yield "backup with archive check", run(*backup, "--verify-archive-until=2100-01-01T00:00:00Z")
     yield "verify", run("verify", *BACKUP)
     yield "verify with archive check", run("verify", *BACKUP, "--restore")
+    with patch.context() as inner:
+        inner.setenv(RESERVED_VARIABLE, "1")
+        yield "failure for lack of space", run("verify", *BACKUP, "--restore")
 
     data, other = folder / "data", folder / "other"
     restore = ("restore", *MEMBER, f"--data-dir={data}")

@@ -22,7 +22,12 @@ from fauna_operator.controllers.cluster.status.redundancy import (
     members_with_volumes,
 )
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
-from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
+from fauna_operator.controllers.cluster.volumes import (
+    in_use,
+    pending_replacements,
+    state_bytes,
+    volume_state,
+)
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.api.cluster.internal_records import WatermarkStatus
 from fauna_operator.model.api.cluster.status import (
@@ -180,6 +185,8 @@ def _bookkeeping(desired: Desired, observed: Observed, now: float) -> Internal:
     }
     if joined := joined_members(desired, observed):
         fields["joined"] = joined
+    if size_bytes := state_bytes(observed):
+        fields["stateBytes"] = size_bytes
     if accepted := msgspec.to_builtins(desired.accepted):
         fields["accepted"] = accepted
     if observed.leader is not None and (config := observed.configuration) is not None:

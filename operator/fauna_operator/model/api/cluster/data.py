@@ -109,8 +109,10 @@ class Backups(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """Automatic recovery from the store after the loss of every member's volume."""
 
     scratch_volume: Annotated[str, OneOf("EmptyDir", "StorageClass")] = "EmptyDir"
-    """Where a backup holds its unencrypted copy of the data. `EmptyDir` is the disk of the node.
-    `StorageClass` is a temporary PVC with the classes in `spec.storage`."""
+    """Where a backup, or the restore of one database, holds its unencrypted copy of the data.
+    `EmptyDir` is the disk of the node, of which the Job requests as much as the data needs.
+    `StorageClass` is a temporary PVC with the classes in `spec.storage`. Choose that if the data
+    does not fit on a node's disk."""
 
     storage: Annotated[BackupStore | None, RESOLVED] = None
 

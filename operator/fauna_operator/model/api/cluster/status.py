@@ -540,6 +540,10 @@ class Internal(TypedDict, total=False):
     """A value that changes with every promotion, demotion, reseed, restore and quorum recovery.
     Consent codes and the deletion of a FaunaDatabase are bound to it."""
 
+    stateBytes: Int64
+    """The size of the largest state file of a member, rounded up. Jobs reserve their scratch space
+    by it."""
+
     accepted: Object
     """The settings from the last spec that agreed with the cluster's role."""
 

@@ -406,3 +406,16 @@ def test_rejected_attributes_class_is_reported_with_the_drivers_error() -> None:
 
     assert ("False", "ModifyFailed") == conditions(cluster.env)["VolumesReady"]
     assert "too large" in cluster.message("VolumesReady")
+
+
+def test_size_of_the_state_covers_every_member_and_changes_in_steps() -> None:
+    cluster = Cluster()
+
+    def bound_mib(state_mib: int) -> int:
+        cluster.env.disk_reports[2] = Disk(1000 * MIB, 900 * MIB, state_bytes=state_mib * MIB)
+        cluster.converge()
+        return int(cluster.resource["status"]["internal"]["stateBytes"] // MIB)
+
+    unknown = 0
+    sizes = [400, 420, 390, 464, 465, 464, unknown, 100]
+    assert [464, 464, 464, 464, 528, 528, 528, 128] == [bound_mib(each) for each in sizes]

@@ -13,7 +13,9 @@ from fauna_operator.model import names
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object, container_spec
+from fauna_operator.render.scratch import node_disk
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV, PERMANENT_EXIT_CODE
+from support.job_results import example
 from support.k8s import fake_jobs, fake_restore
 from support.k8s.fake_cluster import NAME, conditions
 from support.k8s.rendered_pods import workloads
@@ -173,3 +175,33 @@ def test_corrected_spec_never_repeats_a_restore_in_place() -> None:
 
     assert {"back": "Failed"} == env.restores()
     assert 1 == env.log.count("create ('Job', 'back-restore')")
+
+
+@pytest.mark.parametrize(("refusals", "phase"), [(1, "Completed"), (20, "Failed")])
+def test_backup_job_that_asks_for_space_is_replaced_once(refusals: int, phase: str) -> None:
+    env = fake_jobs.new_environment()
+    env.put(fake_jobs.backup("one"))
+    failure = example("failure for lack of space", needed_bytes=10 * 2**30)
+    env.forced_exits = [(PERMANENT_EXIT_CODE, json.dumps(failure))] * refusals
+
+    settle_backup(env)
+
+    assert phase == env.status("one")["phase"]
+    assert 2 == env.log.count("create Job one-backup")
+    assert "10432Mi" == node_disk(env.objects["Job", "one-backup"]["spec"]["template"], "requests")
+
+
+def test_running_backup_job_is_not_replaced_when_the_data_grows() -> None:
+    env = fake_jobs.new_environment()
+    env.put(fake_jobs.backup("one"))
+    status = env.objects["FaunaCluster", fake_jobs.CLUSTER]["status"]
+    key = fake_jobs.NAMESPACE, "one"
+    reconciler = BackupReconciler(env, ClusterLocks(), key, lambda: env.now)
+
+    for size_gib in range(25):
+        status["internal"] = {"stateBytes": size_gib * 2**30}
+        asyncio.run(reconciler.reconcile())
+        env.step()
+
+    assert "Completed" == env.status("one")["phase"]
+    assert 1 == env.log.count("create Job one-backup")

@@ -16,10 +16,11 @@ from fauna_operator.controllers.restore.model import Destination
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import Blocked, names
-from fauna_operator.model.api.units import iso
+from fauna_operator.model.api.units import iso, quantity
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Manifest, secret_data
 from fauna_operator.model.tenant_ownership import OWNER
+from fauna_operator.render.scratch import node_disk
 from support.command_lines import problem
 from support.job_results import example
 from support.k8s.api_faults import Crash, Faults
@@ -34,6 +35,7 @@ FREE, TAKEN = Destination(), Destination(id="old", is_writable=True)
 UNAVAILABLE = Blocked(Reason.CLUSTER_UNAVAILABLE, "no leader")
 CA = pki.create_ca("orders", time.time())
 ROUNDS = 16
+GIB = 2**30
 
 
 class World:
@@ -315,3 +317,45 @@ def test_fault_at_every_write_publishes_exactly_once(found: Destination, source:
 
             assert "Completed" == world.run(confirms=True), write
             assert undisturbed.publications == world.publications, write
+
+
+def reserved_bytes(job: Manifest) -> int:
+    return int(quantity(node_disk(job["spec"]["template"], "requests")))
+
+
+def lack_of_space(needed_bytes: int) -> tuple[int, str]:
+    return 65, json.dumps(example("failure for lack of space", needed_bytes=needed_bytes))
+
+
+def test_jobs_reserve_the_size_of_a_source_in_the_namespace() -> None:
+    world = World(FREE, {"path": "copy"}, clusterName="west", readOnlySince=SINCE)
+    status = {"clusterID": "0a" * 16, "internal": {"stateBytes": 10 * GIB}}
+    world.kube.put({"kind": "FaunaCluster", "metadata": {"name": "west"}, "status": status})
+
+    assert 10 * GIB < reserved_bytes(world.start_load()) < 15 * GIB
+
+
+@pytest.mark.parametrize("source", [{}, {"readOnlySince": SINCE, "clusterName": "gone"}])
+def test_job_that_finds_a_larger_source_is_replaced_once(source: Manifest) -> None:
+    world = World(FREE, {"path": "copy"}, **source)
+    succeed, refusals = world.command, []
+
+    def command(line: list[str]) -> tuple[int, str]:
+        (job,) = unfinished_jobs(world.kube)
+        if reserved_bytes(job) > 10 * GIB:
+            return succeed(line)
+        refusals.append(job)
+        return lack_of_space(10 * GIB)
+
+    world.command = command  # type: ignore[method-assign]
+
+    assert "Completed" == world.run()
+    assert 1 == len(refusals)
+
+
+def test_restore_fails_if_a_job_asks_for_space_that_it_has() -> None:
+    world = World(FREE, {"path": "copy"})
+    world.command = lambda line: lack_of_space(GIB)  # type: ignore[method-assign]  # noqa: ARG005
+
+    assert "Failed" == world.run()
+    assert "not_reserved" in world.status["message"]
