@@ -3,6 +3,7 @@
 from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/cli/test_encrypted_backups.py"
+DAMAGE = "tests/unit/faunadb/backup/test_damaged_times.py"
 PROPERTY = (
     "tests/unit/faunadb/backup/test_recoverability_property.py"
     "::test_what_the_status_lists_can_be_restored"
@@ -90,5 +91,19 @@ MUTATIONS = (
         old="needs_backup=needs_backup",
         new="needs_backup=False",
         test=f"{PROPERTY}[8]",
+    ),
+    Mutation(
+        name="status: failed verification reads no other object",
+        file="cli/backup/verify_archive.py",
+        old="        if self._has_read_everything:\n",
+        new="        if True:\n",
+        test=f"{DAMAGE}::test_routine_check_that_finds_damage_also_reads_the_older_objects",
+    ),
+    Mutation(
+        name="status: checker forgets damage that it could not record",
+        file="backup/monitor/checker.py",
+        old="                self._unrecorded.add(segment)\n",
+        new="                pass\n",
+        test="tests/unit/faunadb/backup/test_checker.py::test_damage_stays_known_in_a_read_only_store",
     ),
 )

@@ -244,7 +244,7 @@ def encode_segment(
 def decode_segment(segment: Segment, block: bytes | memoryview) -> list[Entry]:
     """Decode a segment. Raises `Corrupt` if its contents do not match its name."""
     if hashlib.sha256(block).hexdigest() != segment.sha256:
-        raise Corrupt("archive", f"{segment.key} does not match its digest")
+        raise Corrupt("archive", f"{segment.key} is damaged: it does not match its digest")
     try:
         entries = decode_records(_decompress(block))
     except (zstandard.ZstdError, Malformed) as error:
@@ -322,14 +322,19 @@ def describe_refused(keys: Sequence[str]) -> str:
     return f"{shortened(keys[0], KEY_CHARACTERS_MAX)}{others} failed authentication"
 
 
+def damage_error(segment: Segment, covered_to: int) -> TargetUnreachable:
+    """Return the error for a target that needs a damaged segment after the entry `covered_to`."""
+    return TargetUnreachable(
+        "archive_damaged",
+        f"the archive segment after entry {covered_to} is damaged ({segment.key}):"
+        " later entries cannot be restored from this backup",
+    )
+
+
 def gap_error_after(listing: ArchiveListing, covered_to: int) -> TargetUnreachable | None:
     """Return an error that describes the gap after `covered_to`, or None if the archive ends."""
     if damaged := listing.damaged_at(covered_to + 1):
-        return TargetUnreachable(
-            "archive_damaged",
-            f"the archive segment after entry {covered_to} is damaged ({damaged.key}):"
-            " later entries cannot be restored from this backup",
-        )
+        return damage_error(damaged, covered_to)
     later = [segment.first for segment in listing.segments if segment.first > covered_to + 1]
     later = later or [gap.last + 1 for gap in listing.gaps if gap.last > covered_to]
     if not later:

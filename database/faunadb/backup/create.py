@@ -65,6 +65,7 @@ from faunadb.backup.verify import (
     missing_part,
     object_names,
     read_back,
+    record_damaged_part,
 )
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
@@ -128,7 +129,11 @@ def make_backup(options: BackupOptions, context: BackupContext) -> Manifest:
         context.progress.stage(
             "backup_exists", backup_id=options.backup_id, created=manifest.created
         )
-        verify_backup(manifest, options.verify, options.scratch_dir, context)
+        try:
+            verify_backup(manifest, options.verify, options.scratch_dir, context)
+        except Corrupt:
+            record_damaged_part(context.objects, manifest)
+            raise
     return manifest
 
 

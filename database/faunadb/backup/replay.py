@@ -32,6 +32,7 @@ from faunadb.backup.archive_format import (
     Segment,
     TargetUnreachable,
     archive_folder,
+    damage_error,
     decode_read_point,
     decode_segment,
     gap_error_after,
@@ -132,8 +133,7 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
     Raises `TargetUnreachable`, `Corrupt` or `StoreFailed`.
     """
     _check_not_before(manifest, target)
-    incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
-    folder = archive_folder(manifest.cluster_id, incarnation)
+    folder = _archive_of(manifest)
     point = authentic_read_point(objects, folder)  # first, so that the listing has its entries
     listing = parse_listing(_keys(objects, folder))
     path: list[Segment] = []
@@ -144,6 +144,12 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
         if point.complete_until(path[-1].last if path else manifest.index) < target.ts_us:
             _check_reaches(objects, listing, path, manifest, target.ts_us)
     return Plan(manifest, target, tuple(path), _highest_archived_us(objects, manifest.cluster_id))
+
+
+def available_segments(objects: ObjectStore, manifest: Manifest) -> list[Segment]:
+    """Return the segments from a backup to the first gap or recorded damage."""
+    listing = parse_listing(_keys(objects, _archive_of(manifest)))
+    return segments_covering(listing, manifest.index, None)
 
 
 def apply(
@@ -300,22 +306,23 @@ def _check_reaches(
 ) -> None:
     """Raise `TargetUnreachable` unless `path` contains a transaction at or after `ts_us`."""
     last_ts = manifest.last_ts
-    refused = None
+    unreadable: Exception | None = None
     for segment in reversed(path):
         try:
             times = transaction_times(objects, segment)
         except (Refused, UnsupportedFormat) as error:
-            refused = error
+            unreadable = error
             continue
         except Corrupt:
-            continue  # the replay reports the damage if it needs this segment
+            unreadable = damage_error(segment, segment.first - 1)
+            continue
         if times:
             last_ts = times[-1]
             break
     if last_ts >= ts_us:
         return
-    if refused is not None:
-        raise refused
+    if unreadable is not None:
+        raise unreadable
     covered_to = path[-1].last if path else manifest.index
     raise gap_error_after(listing, covered_to) or TargetUnreachable(
         "beyond_archive",
@@ -444,6 +451,11 @@ def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
             folders_done.add(folder)
             highest = max(highest, found_us)
     return highest
+
+
+def _archive_of(manifest: Manifest) -> str:
+    incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
+    return archive_folder(manifest.cluster_id, incarnation)
 
 
 def _keys(objects: ObjectStore, folder: str) -> Iterator[str]:

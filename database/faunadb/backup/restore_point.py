@@ -54,7 +54,7 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
     """Return the point that `query` describes. Raises `TargetUnreachable`."""
     timelines = _matching_timelines(catalog, query)
     if query.target.ts_us is not None:
-        backup, target = _at_time(timelines, query, query.target.ts_us)
+        backup, target = _at_time(catalog, timelines, query, query.target.ts_us)
         warnings = _clock_warnings(timelines, backup, query.target.ts_us)
     elif query.target.index is None and not query.replays:
         backup, target, warnings = _in_newest(timelines, query)[0], Target(), []
@@ -94,6 +94,12 @@ def is_named(cluster: str, name: str) -> bool:
 def describe_window(window: tuple[int, int]) -> str:
     """Format a recoverable time range, which may be a single point."""
     return " to ".join(map(format_micros, dict.fromkeys(window)))
+
+
+def describe_times(timelines: Sequence[Timeline]) -> str:
+    """Return a clause that lists the recoverable times of one cluster's timelines."""
+    windows = [describe_window(window) for each in timelines for window in each.windows()]
+    return f"the recoverable times of {_label(timelines[0])} are {_listed(windows) or 'none'}"
 
 
 def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]:
@@ -159,7 +165,7 @@ def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Back
         raise TargetUnreachable(
             "no_backup",
             f"{_describe(newest)} is the newest but has no usable backup, so its"
-            f" latest state cannot be restored; {_recoverable(timelines)}",
+            f" latest state cannot be restored; {describe_times(timelines)}",
             is_transient=True,  # its first backup may be running
         )
     if index is None:
@@ -168,11 +174,13 @@ def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Back
     reaching = [each for each in backups if each.manifest.index <= index <= each.last_index]
     if not reaching:
         ranges = [f"{each.manifest.index} to {each.last_index}" for each in backups]
+        earlier_ends = [each for each in backups if each.last_index < index]
+        limit = max(earlier_ends, key=lambda each: each.last_index).limit if earlier_ends else ""
         raise TargetUnreachable(
             "not_recoverable",
             f"entry {index} of {_describe(newest)} cannot be restored;"
-            f" the recoverable entries are {_listed(ranges)}",
-            is_transient=all(each.last_index < index for each in backups),
+            f" the recoverable entries are {_listed(ranges)}; {limit}".removesuffix("; "),
+            is_transient=earlier_ends == backups and not limit,
         )
     return max(reaching, key=_preference), query.target
 
@@ -223,7 +231,7 @@ def _check_consent(catalog: Catalog, newest: Timeline, backup: Backup, query: Re
 
 
 def _at_time(
-    timelines: Sequence[Timeline], query: RestoreQuery, ts_us: int
+    catalog: Catalog, timelines: Sequence[Timeline], query: RestoreQuery, ts_us: int
 ) -> tuple[Backup, Target]:
     reaching = [
         (timeline, backup)
@@ -232,12 +240,7 @@ def _at_time(
         if backup.from_us <= ts_us <= backup.to_us
     ]
     if not reaching:
-        refusals = [each.refusal for one in timelines for each in one.backups if each.refusal]
-        facts = [f"{format_micros(ts_us)} cannot be restored", _recoverable(timelines)]
-        ends_us = [each.to_us for one in timelines for each in _candidates(one, query)]
-        is_later = all(end_us < ts_us for end_us in ends_us)
-        facts += refusals[-1:] or ([LATER_TIME_ADVICE] if is_later else [])
-        raise TargetUnreachable("not_recoverable", "; ".join(facts), is_transient=is_later)
+        raise _unreachable_time(catalog, timelines, query, ts_us)
     # A cluster that was restored from another starts with that one's last transaction.
     owners = [each for each in timelines if any(each is timeline for timeline, _ in reaching)]
     concurrent = [each for each in owners[1:] if began_us(each) < ts_us - OVERLAP_US_MAX]
@@ -248,6 +251,36 @@ def _at_time(
         return best, query.target
     # A refused segment adds nothing to the window, although `last_index` includes it.
     return best, Target(ts_us=best.last_ts) if best.refusal else Target(index=best.last_index)
+
+
+def _unreachable_time(
+    catalog: Catalog, timelines: Sequence[Timeline], query: RestoreQuery, ts_us: int
+) -> TargetUnreachable:
+    """Return the error for a time outside all windows, with what ends the window before it."""
+    backups = [each for timeline in timelines for each in _candidates(timeline, query)]
+    earlier = [each for each in backups if each.to_us < ts_us]
+    before = max(earlier, key=lambda each: (each.to_us, each.last_index), default=None)
+    folders = {each.folder for each in timelines}
+    lost = [
+        each
+        for each in catalog.unusable
+        if each.folder in folders and query.backup_id in ("", each.backup_id)
+        if each.has_unread_manifest or (before.to_us if before else 0) < each.last_ts <= ts_us
+    ]
+    limit = before.limit if before else ""
+    refusals = [each.refusal for one in timelines for each in one.backups if each.refusal]
+    may_arrive = len(earlier) == len(backups) and not limit
+    is_explained = refusals or any(each.last_ts == ts_us for each in lost)
+    facts = [
+        f"{format_micros(ts_us)} cannot be restored",
+        describe_times(timelines),
+        limit,
+        *refusals[-1:],
+        *(f"backup {each.backup_id} is {each.problem}" for each in lost[-1:]),
+        LATER_TIME_ADVICE if may_arrive and not is_explained else "",
+    ]
+    detail = "; ".join(filter(None, facts))
+    return TargetUnreachable("not_recoverable", detail, is_transient=may_arrive)
 
 
 def _clock_warnings(timelines: Sequence[Timeline], backup: Backup, ts_us: int) -> list[str]:
@@ -312,11 +345,6 @@ def _concurrent(timelines: Sequence[Timeline]) -> TargetUnreachable:
         f"two clusters named {_label(timelines[0])} were running at the same time:"
         f" {' and '.join(map(_describe, timelines))}; {advice}",
     )
-
-
-def _recoverable(timelines: Sequence[Timeline]) -> str:
-    windows = [describe_window(window) for each in timelines for window in each.windows()]
-    return f"the recoverable times of {_label(timelines[0])} are {_listed(windows) or 'none'}"
 
 
 def _label(timeline: Timeline) -> str:

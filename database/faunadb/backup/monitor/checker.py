@@ -7,6 +7,7 @@ a restore would use. Between checks, the last window follows the segments that t
 import asyncio
 import time
 from collections.abc import Callable
+from posixpath import dirname
 
 from msgspec.structs import replace
 
@@ -50,6 +51,7 @@ class StoreChecker:
         self._checked_point_ts = 0  # the archiver's read point at the last complete check
         self._read_sizes: dict[str, int] = {}  # by segment key, least recently read first
         self._refused: set[str] = set()  # segments that the configured keys cannot read
+        self._unrecorded: set[Segment] = set()  # damaged, but the record could not be written
         self._created_us: dict[str, int] = {}  # of the backups in the last check, by ID
 
     def recovery(self) -> Recovery:
@@ -125,6 +127,7 @@ class StoreChecker:
         unread = [key for key in reversed(segments) if key not in read]
         self._read_sizes = read = {key: read[key] for key in read if key in segments}
         self._refused &= segments.keys()
+        self._unrecorded &= set(segments.values())
         damaged: set[str] = set()
         queues = (([*read], REPEATED_READS_MAX), (resized + unread, FIRST_READS_MAX))
         for keys, (count_max, bytes_max) in queues:
@@ -137,6 +140,12 @@ class StoreChecker:
                 read_bytes += sizes[key]
                 if read_bytes >= bytes_max:
                     break
+        # Without a record, a restore does not know that it must use an overlapping segment.
+        for bad in self._unrecorded:
+            overlapping = (
+                s for s in segments.values() if s.first <= bad.last and bad.first <= s.last
+            )
+            damaged.update(s.key for s in overlapping if dirname(s.key) == dirname(bad.key))
         return damaged | self._refused
 
     def _is_damaged(self, segment: Segment) -> bool:
@@ -149,8 +158,12 @@ class StoreChecker:
             self._refused.add(segment.key)
             return True
         self._refused.discard(segment.key)
+        self._unrecorded.discard(segment)
         if why:
-            record_damage(self._objects, segment.key, why)
+            try:
+                record_damage(self._objects, segment.key, why)
+            except OSError:  # The next read of the segment tries again.
+                self._unrecorded.add(segment)
         return bool(why)
 
 

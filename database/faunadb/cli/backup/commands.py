@@ -179,8 +179,8 @@ def _scratch_dir_option(command: Any) -> Any:
     return click.option(
         "--scratch-dir",
         type=_DIRECTORY,
-        help="Directory for temporary files. It needs free space for one copy of the database,"
-        " or two for a test restore. Defaults to the system's temporary directory.",
+        help="Directory for temporary files. It needs free space for one copy of the database."
+        " Defaults to the system's temporary directory.",
     )(command)
 
 
@@ -266,14 +266,16 @@ def create(**options: Any) -> None:
     "--restore",
     is_flag=True,
     help="Also run a test restore into the scratch directory, replay the log archive after the "
-    "backup, and compare the state hash at each backup. Damage is recorded in the store.",
+    "backup, and compare the state hash at each backup.",
 )
-@click.option(
-    "--skip-archive", is_flag=True, help="With --restore: verify this backup and nothing after it."
-)
+@click.option("--skip-archive", is_flag=True, help="Verify this backup and no other object.")
 @json_only_option
 def verify(**options: Any) -> None:
-    """Verify a backup against its manifest."""
+    """Verify a backup against its manifest.
+
+    After a failure, the checksums of all backups and archive segments of the cluster are compared.
+    Damage is recorded in the store, and the error lists the times that can still be restored.
+    """
     from faunadb.cli.backup.run import run_verify  # noqa: PLC0415 - keeps --help fast
 
     run_verify(options)

@@ -37,7 +37,6 @@ from faunadb.backup.create import (
     BackupOptions,
     Verify,
     make_backup,
-    verify_backup,
 )
 from faunadb.backup.encrypted_store import EncryptedStore, root_name_of
 from faunadb.backup.expired_documents import ExpiredDocuments
@@ -67,7 +66,7 @@ from faunadb.backup.stores.object_store import (
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes, folders_of
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
-from faunadb.cli.backup.verify_archive import check_recent, verify_archive
+from faunadb.cli.backup.verify_archive import Verification
 from faunadb.cli.results import (
     ArchiveVerdict,
     BackupResult,
@@ -138,28 +137,31 @@ def run_backup(options: dict[str, Any]) -> None:
             return result
         if is_retry:  # the check may be what ended the earlier attempt
             return _with_verdict(result, "Incomplete", "an earlier attempt took the backup")
-        check = partial(check_recent, context, *ids, options["scratch_dir"])
-        return _check_archive(result, check, until_s - time.time())
+        verification = Verification(context, ids[0], options["scratch_dir"], uses_markers=True)
+        return _check_archive(result, verification, until_s - time.time())
 
     run_command("backup", options, work)
 
 
 def _check_archive(
-    result: BackupResult, check: Callable[[], tuple[ArchiveVerdict, str]], limit_s: float
+    result: BackupResult, verification: Verification, limit_s: float
 ) -> BackupResult:
-    """Return `result` with the verdict of `check`. After `limit_s`, report it and exit instead."""
-    late = _with_verdict(result, "Incomplete", "the check ran out of time; increase the timeout")
-    if limit_s <= 0:
-        return late
+    """Return `result` with the archive's verdict. After `limit_s`, report it and exit instead."""
+
+    def late() -> BackupResult:
+        cause = "the check ran out of time; increase the timeout"
+        return _with_verdict(result, *verification.unfinished(cause))
 
     def give_up() -> None:
-        finish(late)
+        finish(late())
         os._exit(0)  # a blocked request to the store cannot be interrupted
 
+    if limit_s <= 0:
+        return late()
     timer = threading.Timer(min(limit_s, threading.TIMEOUT_MAX), give_up)
     timer.start()
     try:
-        return _with_verdict(result, *check())
+        return _with_verdict(result, *verification.check_recent(result.backup_id))
     finally:
         timer.cancel()
 
@@ -277,24 +279,38 @@ def run_verify(options: dict[str, Any]) -> None:
     """Run `faunadb backup verify` and exit."""
 
     def work(context: BackupContext) -> BackupResult:
-        manifest = require_manifest(context.objects, options["cluster_id"], options["backup_id"])
-        mode: Verify = "restore" if options["restore"] else "checksum"
+        verification = Verification(context, options["cluster_id"], options["scratch_dir"])
         try:
-            verify_backup(manifest, mode, options["scratch_dir"], context)
-        except Corrupt:
-            if options["restore"]:
-                verify.record_damaged_part(context.objects, manifest)
+            return _verify(context, verification, options)
+        except Corrupt as error:
+            if not options["skip_archive"]:
+                verification.read_everything()
+            error.detail = "; ".join([error.detail, *verification.consequences()])
             raise
-        if not options["restore"] or options["skip_archive"]:
-            return BackupResult.of(manifest, mode)
-        found = verify_archive(context, manifest, options["scratch_dir"])
-        if problems := found.pop("problems"):
-            advice = "take a new backup; `faunadb backup list` shows the recoverable times"
-            intact = f"backup {manifest.backup_id} itself passed the test restore"
-            raise Corrupt("archive", "; ".join([*problems, intact, advice]))
-        return replace(BackupResult.of(manifest, mode), **found)
 
     run_command("verify", options, work)
+
+
+def _verify(
+    context: BackupContext, verification: Verification, options: dict[str, Any]
+) -> BackupResult:
+    """Make the checks that the options ask for. Raises `Corrupt` if one of them fails."""
+    manifest = require_manifest(context.objects, options["cluster_id"], options["backup_id"])
+    mode: Verify = "restore" if options["restore"] else "checksum"
+    checks_archive = options["restore"] and not options["skip_archive"]
+    damage = verification.check_backup(manifest, mode)
+    found = verification.check_archive(manifest) if checks_archive else None
+    if damage is not None:
+        raise Corrupt(damage.reason, f"backup {manifest.backup_id} is damaged: {damage.detail}")
+    result = BackupResult.of(manifest, mode)
+    if found is None:
+        return result
+    if found.problems:
+        intact = f"backup {manifest.backup_id} itself passed the test restore"
+        raise Corrupt("archive", "; ".join([*found.problems, intact]))
+    return replace(
+        result, backups_verified=found.backups_verified, hashes_compared=found.hashes_compared
+    )
 
 
 def run_delete_backup(options: dict[str, Any]) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import time
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,7 +14,7 @@ from faunadb.backup.catalog import read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.recovery import Recovery
-from faunadb.backup.stores.object_store import FolderObjectStore, record_damage
+from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, record_damage
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
 from support.recoverability.fakes import VirtualLoop
@@ -69,6 +70,21 @@ def test_damage_needs_a_backup_until_one_is_taken(tmp_path: Path, name: str, dam
     assert read_catalog(archive.objects).timelines[0].windows() == [*found.windows]
     archive.history.backup("b2", 4.5)
     assert ("", False) == (archive.check().reason, archive.check().needs_backup)
+
+
+def test_damage_stays_known_in_a_read_only_store(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive = Archive(tmp_path)
+    (tmp_path / archive.keys["middle"]).write_bytes(b"damaged")
+    monkeypatch.setattr("faunadb.backup.monitor.checker.REPEATED_READS_MAX", (1, 1))
+
+    with monkeypatch.context() as read_only:
+        read_only.setattr(FolderObjectStore, "put", Mock(side_effect=StoreFailed("read-only")))
+        assert {((minute(1), minute(2)),)} == {archive.check().windows for _ in range(4)}
+
+    assert {"ArchiveDamaged"} == {archive.check().reason for _ in range(3)}
+    assert (tmp_path / f"{archive.keys['middle']}.damaged").exists()
 
 
 def test_last_time_and_lag_follow_the_archiver_between_checks(tmp_path: Path) -> None:

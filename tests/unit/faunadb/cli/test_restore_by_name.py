@@ -21,7 +21,7 @@ from faunadb.backup.progress import Progress
 from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.backup.verify import find_manifest
 from faunadb.cli.backup.run import _check_archive
-from faunadb.cli.backup.verify_archive import check_recent
+from faunadb.cli.backup.verify_archive import Verification
 from faunadb.cli.main import commands
 from faunadb.cli.results import BackupResult
 from support.backup import CLUSTER_ID
@@ -322,7 +322,7 @@ def test_backup_checks_the_archive_since_two_backups_and_succeeds(
 
 def check(orders: History, backup_id: str) -> str:
     context = BackupContext(orders.objects, Progress(Mock()), bytes)
-    return check_recent(context, CLUSTER_ID, backup_id, None)[0]
+    return Verification(context, CLUSTER_ID, None, uses_markers=True).check_recent(backup_id)[0]
 
 
 @pytest.mark.parametrize(
@@ -383,7 +383,9 @@ def test_blocked_archive_check_reports_the_backup_and_exits_with_0(
     monkeypatch.setattr("os._exit", exit_)
 
     taken = msgspec.convert(example("backup", backup_id="new"), BackupResult)
-    _check_archive(taken, lambda: (str(exited.wait(60)), ""), 0.001)
+    verification = Verification(BackupContext(Mock(), Mock(), bytes), CLUSTER_ID, None)
+    monkeypatch.setattr(verification, "check_recent", lambda _: (str(exited.wait(60)), ""))
+    _check_archive(taken, verification, 0.001)
 
     exit_.assert_called_once_with(0)
     reported = json.loads(capsys.readouterr().out)

@@ -1,0 +1,219 @@
+"""Random damage to several objects, after which every listed time is compared with a restore.
+
+The times are those in the error of `backup verify`, in `backup list`, in the archiver's report and
+in the status of the FaunaCluster.
+"""
+
+import asyncio
+import json
+import os
+import re
+import signal
+import tempfile
+from pathlib import Path
+from random import Random
+from unittest.mock import DEFAULT, Mock
+
+import msgspec
+import pytest
+from click.testing import CliRunner, Result
+
+from faunadb.backup import replay
+from faunadb.backup.archive.archiver import ArchiveStatus
+from faunadb.backup.create import BackupContext
+from faunadb.backup.encrypted_store import EncryptedStore
+from faunadb.backup.monitor.checker import StoreChecker
+from faunadb.backup.progress import Progress
+from faunadb.backup.replay import parse_time
+from faunadb.backup.stores.object_store import DAMAGED
+from faunadb.cli.backup.verify_archive import Verification
+from faunadb.cli.main import commands
+from faunadb.errors import Corrupt
+from faunadb.model.times import format_micros
+from support.backup import CLUSTER_ID
+from support.backup.history import History, minute
+from support.effort import seeds
+from support.k8s.fake_archiver import ArchivedCluster
+from support.recoverability.fakes import MemoryObjectStore
+from support.store import LogEntry
+
+WRITES = 8  # one in each minute from 1 on
+TIMES = [minute(number) for number in range(1, WRITES + 1)]
+IDENTITY = (f"--cluster-id={'ab' * 16}", "--incarnation=1", "--member-id=1", "--name=m1")
+Windows = list[tuple[int, int]]
+
+
+class Site:
+    """A store with three backups, an archive of all writes, and the archiver's checker."""
+
+    def __init__(self, folder: Path, patch: pytest.MonkeyPatch, random: Random) -> None:
+        self._folder = folder
+        self.store = MemoryObjectStore()
+        patch.setattr("faunadb.cli.backup.run.open_store", lambda *_, **__: self.store)
+        key_dir = folder / "keys" if random.random() < 0.3 else None
+        self._key_options = [f"--encryption-key-dir={key_dir}"] if key_dir else []
+        if key_dir:
+            key_dir.mkdir()
+            (key_dir / "current").write_text("11" * 32)
+        self.history = history = History(EncryptedStore(self.store, key_dir))
+        self.backups = [1, *sorted(random.sample(range(2, WRITES + 1), 2))]
+        for number in range(1, WRITES + 1):
+            history.write(number).archive(number + 1, number + 1)
+            if random.random() < 0.2:  # Two archivers have overlapped.
+                history.archive(number, number + 1)
+            if number in self.backups:
+                history.backup(f"b{number}", number + 0.5)
+        status = ArchiveStatus(cluster_id=CLUSTER_ID, incarnation=1, archived_index=WRITES + 1)
+        self.checker = StoreChecker(history.objects, lambda: status, archives=True)
+        asyncio.run(self.checker.check())
+
+    def damage(self, key: str, how: str) -> None:
+        data = self.store.data[key]
+        self.store.data[key] = data[:-1] + bytes([data[-1] ^ 1] * (how == "flipped"))
+
+    def run(self, *arguments: str) -> Result:
+        line = ["backup", *arguments, "--store=s3://backups", *self._key_options]
+        return CliRunner().invoke(commands, line, catch_exceptions=False)
+
+    def verify(self, backup: int, *options: str) -> Result:
+        return self.run("verify", f"--cluster-id={CLUSTER_ID}", f"--backup-id=b{backup}", *options)
+
+    def restore(self, time_us: int) -> Result:
+        """Restore to a time, without leaving a record of damage."""
+        before = dict(self.store.data)
+        with tempfile.TemporaryDirectory(dir=self._folder) as data:
+            target = f"--target-time={format_micros(time_us)}"
+            outcome = self.run("restore", *IDENTITY, f"--data-dir={data}", target)
+        self.store.data = before
+        return outcome
+
+    def restorable(self) -> list[int]:
+        """Return the times that can be restored, and check that the others are called damaged."""
+        found = []
+        for time_us in TIMES:
+            outcome = self.restore(time_us)
+            if outcome.exit_code == 0:
+                assert time_us == json.loads(outcome.stdout)["txn_ts"]
+                found.append(time_us)
+            else:
+                assert re.search("damaged|authentic", error_of(outcome))
+                assert "not archived yet" not in error_of(outcome)
+        return found
+
+    def listed(self) -> Windows:
+        timelines = json.loads(self.run("list", "-o", "json").stdout)["timelines"]
+        return parse_ranges([each for timeline in timelines for each in timeline["recoverable"]])
+
+    def monitored(self) -> tuple[Windows, Windows]:
+        """Return the times in the archiver's next report, and those in the operator's status."""
+        asyncio.run(self.checker.check())
+        recovery = self.checker.recovery()
+        cluster = ArchivedCluster(archive={"enabled": True})
+        cluster.recovery = msgspec.to_builtins(recovery) | {
+            "checked_us": int(cluster.env.now * 1e6)
+        }
+        cluster.reconcile()
+        ranges = cluster.status["backup"].get("recoverableRanges", [])
+        return list(recovery.windows), parse_ranges(ranges)
+
+
+def parse_ranges(ranges: list[dict[str, str]]) -> Windows:
+    return [(parse_time(each["from"]), parse_time(each["to"])) for each in ranges]
+
+
+def error_of(outcome: Result) -> str:
+    return str(json.loads(outcome.stderr.splitlines()[-1])["detail"])
+
+
+def times_in(windows: Windows) -> list[int]:
+    return [each for each in TIMES if any(first <= each <= last for first, last in windows)]
+
+
+def times_in_error(message: str) -> list[int]:
+    (text,) = re.findall(r"the recoverable times of \S+ are ([^;]+)", message)
+    ends = [each.split(" to ") for each in text.split(", ") if each != "none"]
+    return times_in([(parse_time(each[0]), parse_time(each[-1])) for each in ends])
+
+
+@pytest.fixture(autouse=True)
+def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(signal, "signal", lambda *_: None)  # keep the test runner's handlers
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda _: None)
+
+
+@pytest.mark.parametrize("is_writable", [True, False])
+@pytest.mark.parametrize("seed", seeds(2, 15, 100))
+def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, is_writable: bool
+) -> None:
+    random = Random(seed)
+    site = Site(tmp_path, monkeypatch, random)
+    start = random.choice(site.backups)
+    part = next(key for key in site.store.data if f"/b{start}/data-" in key)
+    last_segment = max(key for key in site.store.data if "/log/" in key)
+    victims = {random.choice([part, last_segment]), *random.sample(sorted(site.store.data), 2)}
+    damage = {key: random.choice(["flipped", "flipped", "truncated"]) for key in sorted(victims)}
+    for key, how in damage.items():
+        site.damage(key, how)
+    site.store.failing = set() if is_writable else {"write"}
+
+    verified = site.verify(start, *["--restore"] * (part not in victims or seed % 2))
+
+    assert 78 == verified.exit_code, damage
+    message = error_of(verified)
+    restorable = site.restorable()
+    if "cannot record the damage" in message:
+        assert not is_writable
+        # Only a verification reads parts, so without a record no other program knows their damage.
+        if not any("/data-" in key and how == "flipped" for key, how in damage.items()):
+            for windows in site.monitored():
+                assert set(times_in(windows)) <= set(restorable), damage
+        site.store.failing = set()
+        site.verify(start, "--restore")
+        restorable = site.restorable()
+    assert restorable == times_in_error(message), damage
+    assert [restorable] * 3 == [*map(times_in, (site.listed(), *site.monitored()))], damage
+
+
+def test_routine_check_that_finds_damage_also_reads_the_older_objects(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    site.history.write(WRITES + 1).archive(WRITES + 2, WRITES + 2)
+    site.history.backup("new", WRITES + 1.5)
+    parts = [key for key in site.store.data if re.search(f"/b(1|{site.backups[-1]})/data-", key)]
+    for key in parts:
+        site.damage(key, "flipped")
+    context = BackupContext(site.history.objects, Progress(Mock()), bytes)
+    verification = Verification(context, CLUSTER_ID, None, uses_markers=True)
+
+    assert "Damaged" == verification.check_recent("new")[0]
+    assert "Damaged" == verification.unfinished("the check ran out of time")[0]
+    assert {key + DAMAGED for key in parts} <= site.store.data.keys()
+
+
+def test_entry_that_cannot_be_replayed_is_recorded_in_spite_of_its_checksum(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    history = site.history.write(WRITES + 1, WRITES + 2)
+    valid = history.log[-2]
+    history.log[-2] = LogEntry(1, valid.index, valid.kind, valid.payload[:-3])
+    key = history.archive(valid.index, valid.index)
+    history.archive(valid.index + 1, valid.index + 1)
+
+    assert 78 == site.verify(1, "--restore").exit_code
+    assert [key + DAMAGED] == [each for each in site.store.data if each.endswith(DAMAGED)]
+    assert [(TIMES[0], TIMES[-1])] == site.listed()
+
+
+def test_replay_that_fails_only_once_is_not_recorded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    outcomes = [Corrupt("archive", "a download was cut short"), *[DEFAULT] * WRITES]
+    monkeypatch.setattr(replay, "apply", Mock(wraps=replay.apply, side_effect=outcomes))
+
+    assert 0 == site.verify(1, "--restore").exit_code
+    assert [] == [each for each in site.store.data if each.endswith(DAMAGED)]
