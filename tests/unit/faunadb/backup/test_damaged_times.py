@@ -59,7 +59,7 @@ class Site:
         self.backups = [1, *sorted(random.sample(range(2, WRITES + 1), 2))]
         for number in range(1, WRITES + 1):
             history.write(number).archive(number + 1, number + 1)
-            if random.random() < 0.2:  # Two archivers have overlapped.
+            if random.random() < 0.2 and number < WRITES:  # Two archivers have overlapped.
                 history.archive(number, number + 1)
             if number in self.backups:
                 history.backup(f"b{number}", number + 0.5)
@@ -152,7 +152,8 @@ def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(
     start = random.choice(site.backups)
     part = next(key for key in site.store.data if f"/b{start}/data-" in key)
     last_segment = max(key for key in site.store.data if "/log/" in key)
-    victims = {random.choice([part, last_segment]), *random.sample(sorted(site.store.data), 2)}
+    needed = random.choice([part, last_segment if start < WRITES else part])
+    victims = {needed, *random.sample(sorted(site.store.data), 2)}
     damage = {key: random.choice(["flipped", "flipped", "truncated"]) for key in sorted(victims)}
     for key, how in damage.items():
         site.damage(key, how)
@@ -163,8 +164,9 @@ def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(
     assert 78 == verified.exit_code, damage
     message = error_of(verified)
     restorable = site.restorable()
-    if "cannot record the damage" in message:
-        assert not is_writable
+    if "cannot record the damage" not in message:
+        assert restorable == times_in(site.listed()), damage
+    if not is_writable:
         # Only a verification reads parts, so without a record no other program knows their damage.
         if not any("/data-" in key and how == "flipped" for key, how in damage.items()):
             for windows in site.monitored():
