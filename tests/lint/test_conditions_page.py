@@ -16,7 +16,7 @@ STANDBY_TABLE = (
     (DOCS / "how-to/disaster-recovery.md").read_text().partition("## Repair a standby")[2]
 )
 # Reasons that Kubernetes supplies, and that the operator only passes on.
-EXTERNAL = {"ExternalProvisioning", "FailedAttachVolume", "FailedBinding", "ProvisioningFailed"}
+EXTERNAL = {"ExternalProvisioning", "FailedAttachVolume", "ProvisioningFailed"}
 
 
 def names(text: str) -> set[str]:

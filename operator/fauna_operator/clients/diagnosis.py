@@ -111,7 +111,9 @@ async def _unbound_pvc(kube: KubernetesReader, pod: Object) -> Problem | None:
     for name in _claims(pod):
         pvc = await kube.get("PersistentVolumeClaim", metadata["namespace"], name)
         if pvc is None:  # A quota can refuse the PVC of an ephemeral volume.
-            events = [e for e in await _events(kube, pod) if e["reason"] == "FailedBinding"]
+            events = [
+                e for e in await _events(kube, pod) if e["reason"] == PodReason.FAILED_BINDING
+            ]
         elif pvc.get("status", {}).get("phase") == "Pending":
             # The WaitFor… events only say that the pod has no node, which has a cause of its own.
             events = [e for e in await _events(kube, pvc) if not e["reason"].startswith("WaitFor")]

@@ -242,6 +242,7 @@ class PodReason(StrEnum):
     CREATE_CONTAINER_ERROR = "CreateContainerError"
     ERR_IMAGE_NEVER_PULL = "ErrImageNeverPull"
     ERR_IMAGE_PULL = "ErrImagePull"
+    FAILED_BINDING = "FailedBinding"
     FAILED_CREATE = "FailedCreate"
     FAILED_MOUNT = "FailedMount"
     IMAGE_PULL_BACK_OFF = "ImagePullBackOff"
