@@ -179,7 +179,7 @@ def _scratch_dir_option(command: Any) -> Any:
     return click.option(
         "--scratch-dir",
         type=_DIRECTORY,
-        help="Directory for temporary files. It needs free space for one copy of the database."
+        help="Directory for temporary files. It needs free space for one copy of the cluster's data."
         " Defaults to the system's temporary directory.",
     )(command)
 
@@ -268,7 +268,7 @@ def create(**options: Any) -> None:
     help="Also run a test restore into the scratch directory, replay the log archive after the "
     "backup, and compare the state hash at each backup.",
 )
-@click.option("--skip-archive", is_flag=True, help="Verify this backup and no other object.")
+@click.option("--skip-archive", is_flag=True, help="Read only this backup, even with --restore.")
 @json_only_option
 def verify(**options: Any) -> None:
     """Verify a backup against its manifest.
@@ -341,7 +341,8 @@ def verify(**options: Any) -> None:
 @click.option(
     "--dry-run",
     is_flag=True,
-    help="Print the point that would be restored, without writing anything.",
+    help="Print the point that would be restored, and write no data directory. Damaged backups are "
+    "still recorded in the store.",
 )
 @json_only_option
 def restore(**options: Any) -> None:
