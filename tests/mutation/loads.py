@@ -166,4 +166,11 @@ MUTATIONS = (
         test=f"{FORGED}::test_forged_total_counts_as_zero[5]",
         fails_with="TypeError",
     ),
+    Mutation(
+        name="history removal waits for a schema forever",
+        file="store/history/mvcc_gc.py",
+        old="self._schema_steps == SCHEMA_STEPS_MAX",
+        new="False",
+        test=f"{FORGED}::test_history_removal_passes_a_database_whose_schema_it_cannot_load",
+    ),
 )

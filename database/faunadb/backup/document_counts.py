@@ -18,6 +18,8 @@ from faunadb.store.keyspace.pairs import value_of, with_prefix
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.schema import load_schema, schema_version
 
+NAME_CHARACTERS_MAX = 1024 * 1024  # of all names together
+OTHERS = "(other collections)"
 _head_of = itemgetter(slice(keys.HEAD_BYTES))
 
 
@@ -52,10 +54,17 @@ class DocumentCounts:
     def documents(self) -> dict[str, int]:
         """Return the counts by collection name, or `database/collection` in child databases.
 
-        A deleted collection is listed under its numeric ID. Deleted databases are omitted.
+        A deleted collection is listed under its numeric ID. Deleted databases are omitted. If the
+        names are too long for a manifest, the smallest collections are summed under `OTHERS`.
         """
-        return {
-            self._paths[owner[0]] + self._names.get(owner, str(owner[1])): count
-            for owner, count in sorted(self._counts.items())
-            if owner[0] in self._paths
-        }
+        listed: dict[str, int] = {}
+        others = characters = 0
+        for owner, count in self._counts.most_common():
+            if owner[0] in self._paths:
+                name = self._paths[owner[0]] + self._names.get(owner, str(owner[1]))
+                characters += len(name)
+                if characters <= NAME_CHARACTERS_MAX:
+                    listed[name] = count
+                else:
+                    others += count
+        return dict(sorted(listed.items())) | ({OTHERS: others} if others else {})

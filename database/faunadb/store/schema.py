@@ -53,6 +53,7 @@ FLOOR = "$floor"
 STEPS = "$steps"
 STAGED = "$staged"
 SCHEMA_BYTES_MAX = 16 * 1024 * 1024  # The limit on `Schema.size_bytes`.
+STAGED_SCHEMA_BYTES_MAX = 2 * SCHEMA_BYTES_MAX  # A collection also holds its staged definition.
 # Garbage collection needs two versions of one schema at the same time.
 SCHEMAS_CACHED_BYTES_MAX = 2 * SCHEMA_BYTES_MAX + 1024 * 1024
 _VERSIONS_CACHED_MAX = 4 * 1024 * 1024 // 128  # 4 MiB of database numbers and versions

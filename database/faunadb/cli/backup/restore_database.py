@@ -16,6 +16,8 @@ from contextlib import contextmanager, suppress
 from posixpath import dirname
 from typing import Any, NamedTuple
 
+import msgspec
+
 from faunadb.backup import replay, verify
 from faunadb.backup.archive.log_source import LogSource, MemberFailed
 from faunadb.backup.archive_format import TargetUnreachable
@@ -369,7 +371,9 @@ def _plan(
         keeps_audiences=keeps_audiences,
         moved_at=options["move_at"] or 0,
     )
-    return tree, Plan(target, earlier.origin if earlier else origin, tree.databases, volume_bytes)
+    plan = Plan(target, earlier.origin if earlier else origin, tree.databases, volume_bytes)
+    msgspec.msgpack.decode(msgspec.msgpack.encode(plan.origin), type=Origin)  # It may be forged.
+    return tree, plan
 
 
 def _checked_source(reader: BulkReader, options: Options) -> tuple[int, dict[str, Any]]:

@@ -213,7 +213,8 @@ def check_access_provider(
 ) -> list[ConstraintFailure]:
     is_accepted = is_accepted_as_is(rt, data["name"], old)
     failures = [] if is_accepted else [*non_null(identifier(data["name"], ("name",)))]
-    failures += _provider_role_failures(data.get("roles"))
+    is_changed = old is None or old.data.get("roles") != data.get("roles")
+    failures += _provider_role_failures(data.get("roles"), is_changed=is_changed)
     if not data["jwks_uri"].lower().startswith("https://"):
         failures.append(((("jwks_uri",),), f"`{data['jwks_uri']}` must be a valid https URI."))
     bound = data.get("audiences") or {}
@@ -229,15 +230,16 @@ def check_access_provider(
     return failures
 
 
-def _provider_role_failures(roles: Any) -> Iterator[ConstraintFailure]:
+def _provider_role_failures(roles: Any, *, is_changed: bool) -> Iterator[ConstraintFailure]:
     """Check the roles of an access provider. An array may not repeat a role or hold a built-in one.
 
-    A single built-in role outside an array is rejected later, by `validate_schema`.
+    A single built-in role outside an array is rejected later, by `validate_schema`. An unchanged
+    array may repeat a role, because renaming a role can cause that.
     """
     seen = set()
     for path, item in _items_with_paths(roles, ("roles",)):
         role = item if isinstance(item, str) else item["role"]
-        if isinstance(roles, list) and role in seen:
+        if is_changed and role in seen:
             text = f"The role `{role}` is present more than once, there can only be one entry"
             yield ((("roles",),), f"{text} per role.")
         if isinstance(roles, list) and role in BUILT_IN_ROLES:

@@ -36,6 +36,7 @@ from faunadb.store.indexes.entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import (
     SCHEMA_BYTES_MAX,
+    STAGED_SCHEMA_BYTES_MAX,
     bumps_schema,
     collection_definition,
     definition_bytes,
@@ -145,20 +146,20 @@ class CatalogWriter(Generic[ViewT]):
             state = self._written[prefix] = WrittenDocument(buffer.current(prefix))
         state.deleted = raw is None
         before = buffer.own.get(prefix) or state.base
-        growth = definition_bytes(coll, raw or b"") - definition_bytes(
-            coll, before.raw if before else b""
-        )
-        buffer.schema_growth_bytes += growth
-        if (
-            growth > 0
-            and self._view.schema.size_bytes + buffer.schema_growth_bytes > SCHEMA_BYTES_MAX
-        ):
-            raise QueryError("value_too_large", _SCHEMA_TOO_LARGE)
+        self._count_growth(coll, before.raw if before else b"", raw or b"", SCHEMA_BYTES_MAX)
         never_stored = raw is None and (state.base is None or state.base.deleted)
         state.replace(
             buffer, prefix, None if never_stored else Entry(raw or mvcc.DELETED, None), {}, {}
         )
         buffer.schema_changed |= bumps_schema(coll)
+
+    def _count_growth(self, coll: int, before: bytes, after: bytes, limit_bytes: int) -> None:
+        """Raise `value_too_large` if a changed definition makes the schema exceed the limit."""
+        growth = definition_bytes(coll, after) - definition_bytes(coll, before)
+        self._buffer.schema_growth_bytes += growth
+        size_bytes = self._view.schema.size_bytes + self._buffer.schema_growth_bytes
+        if growth > 0 and size_bytes > limit_bytes:
+            raise QueryError("value_too_large", _SCHEMA_TOO_LARGE)
 
     # ------------------------------------------------------------ staged schemas
 
@@ -204,6 +205,7 @@ class CatalogWriter(Generic[ViewT]):
         base = buffer.visible(prefix)
         assert base is not None, "the collection is in the active schema"
         raw = staged_version(base, data)
+        self._count_growth(SystemCollection.COLLECTION, base.raw, raw, STAGED_SCHEMA_BYTES_MAX)
         buffer.write([(prefix, Entry(raw, None))])
         return collection_definition(doc_id, mvcc.decode_fields(raw, None))
 

@@ -42,6 +42,8 @@ QUERY_US_MAX = 600_000_000
 SWEEP_PAUSE_US = 60_000_000
 # The sweep is behind if at least this fraction of the keys in a slice is removable.
 BEHIND_FRACTION = 0.25
+# The steps in which a sweep tries to load a schema. The next sweep continues an unfinished load.
+SCHEMA_STEPS_MAX = 200
 
 SchemaAt = Callable[[Reader, int, int], Schema]  # (reader, database, time in microseconds)
 # Scrubs the keys with the given prefixes, and then calls the function unless they are damaged.
@@ -171,6 +173,9 @@ class RemovalPlanner:
     A sweep leaves a collection or index at the key that was last when it entered. Otherwise it
     could follow new documents forever and never reach the other collections.
 
+    `schema_at` may raise an exception to continue its work in the next step. A database whose
+    schema takes too many steps is left to the next sweep, so that it cannot hold up the others.
+
     A stale definition can make live data look dropped. Before a sweep removes dropped data of a
     database, it waits until `verify` has checked the definitions, and then reads them again.
     """
@@ -183,6 +188,7 @@ class RemovalPlanner:
         self._position = keys.DOCUMENTS
         self._paused_until_us = 0
         self._last_key = b""  # of the range being swept, when the sweep entered it
+        self._schema_steps = 0  # the consecutive steps that `schema_at` has interrupted
         self.is_behind = False
 
     def next(
@@ -204,7 +210,13 @@ class RemovalPlanner:
             if in_schemas:
                 self._verified.clear()
             return None
+        if self._schema_steps == SCHEMA_STEPS_MAX:
+            self._schema_steps = 0
+            self._position = keys.successor(first[0][: keys.SCOPE_HEAD_BYTES])
+            return None
+        self._schema_steps += 1
         gc_range = self._gc_range(reader, first[0], now_us)
+        self._schema_steps = 0
         if not gc_range.horizon_us:
             self._position = gc_range.end
             return None

@@ -41,7 +41,12 @@ from faunadb.model.words import analyzer_version
 from faunadb.store.indexes import text
 from faunadb.store.indexes.marks import is_irregular
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.key_encoding import has_transaction_time, in_code_units
+from faunadb.store.keyspace.key_encoding import (
+    DEPTH_MAX,
+    has_transaction_time,
+    in_code_units,
+    nesting_depth,
+)
 from faunadb.store.keyspace.mvcc import NO_VALUES, PLACEHOLDER, encode_version
 from faunadb.store.meter import UNMETERED, Meter
 
@@ -311,6 +316,7 @@ def _combined_entries(
                 context.meter.charge_decoding(raw + encoded)
                 context.meter.charge_sorting(value or (None,))  # It also counts the entry itself.
                 if is_deferred:
+                    _check_depth([*term, *value])
                     parts = encoded, encode_value(value), index.descending, doc_id, is_copy
                     deferred = DeferredKey(context.scope, index.id, *parts)
                     prefix = deferred.prefix_at(context.now_us)
@@ -349,6 +355,16 @@ def _check_count(index: IndexDefinition, doc_id: int, count: int, count_max: int
             f"Index entries for doc {doc_id} and index {index.name} are {count}, which "
             f"exceeds the limit of {count_max}",
             hints=("Index fewer values, or split them among several documents.",),
+        )
+
+
+def _check_depth(row: list[Value]) -> None:
+    """Limit what the leader traverses for a deferred key. A computed value can have any depth."""
+    if nesting_depth(row) > DEPTH_MAX + 1:
+        raise QueryError(
+            "invalid_request",
+            f"An index entry cannot be nested more than {DEPTH_MAX} levels deep. Index a field "
+            "that has a flatter value.",
         )
 
 

@@ -36,6 +36,7 @@ _TRUE = b"\x59"
 NULL = b"\xf0"
 _NAN = _NUMBER + b"\xff" * 10
 END = b"\x01"
+DEPTH_MAX = 250  # Low enough that decoding fits on the stack of a deeply nested query.
 _NESTING = (dict, list)
 
 _DOUBLE, _BITS, _NUMBER_KEY = struct.Struct(">d"), struct.Struct(">Q"), struct.Struct(">cQH")

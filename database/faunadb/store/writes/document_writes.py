@@ -15,13 +15,12 @@ from faunadb.model.values import Fields, Time
 from faunadb.store.indexes.entries import Entry
 from faunadb.store.indexes.totals import Increments
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.key_encoding import nesting_depth
+from faunadb.store.keyspace.key_encoding import DEPTH_MAX, nesting_depth
 from faunadb.store.keyspace.mvcc import VERSION_BYTES_MAX, Version
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.effects import REPLACED_MAX
 from faunadb.store.writes.increments import buffer_increments
 
-DEPTH_MAX = 250  # Low enough that decoding fits on the stack of a deeply nested query.
 # All bytes but the first ones of MessagePack's maps and arrays.
 _NOT_CONTAINER_MARKERS = bytes([*range(0x80), *range(0xA0, 0xDC), *range(0xE0, 0x100)])
 

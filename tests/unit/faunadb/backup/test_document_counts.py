@@ -1,5 +1,8 @@
 """Tests of the per-collection document counts in a backup manifest."""
 
+import pytest
+
+from faunadb.backup import document_counts
 from faunadb.backup.document_counts import DocumentCounts
 from faunadb.model.schema import SystemCollection
 from faunadb.store.transaction import QueryView
@@ -11,10 +14,10 @@ def create_database(view: QueryView, name: str) -> None:
     view.catalog.put_definition(SystemCollection.DATABASE, number, {"name": name})
 
 
-def test_documents_are_counted_by_database() -> None:
+def test_documents_are_counted_by_database(monkeypatch: pytest.MonkeyPatch) -> None:
     """Keys include the database path. A deleted collection is listed by its ID.
 
-    The collections of a deleted database are omitted.
+    The collections of a deleted database are omitted, and those beyond the limit are summed.
     """
     world = StoreHarness()
 
@@ -42,3 +45,5 @@ def test_documents_are_counted_by_database() -> None:
         counts = DocumentCounts(reader, world.now_us)
         counts.add(list(reader.scan(b"", None)))
     assert {"1024": 1, "a/Thing": 2, "a/b/Thing": 3} == counts.documents()
+    monkeypatch.setattr(document_counts, "NAME_CHARACTERS_MAX", 10)
+    assert {"a/b/Thing": 3, "(other collections)": 3} == counts.documents()

@@ -12,14 +12,17 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.loads import Load, LoadRefused
 from faunadb.model.schema import DATABASES, INDEX_MIN, ROOT, SystemCollection
 from faunadb.node.query.load import definitions
+from faunadb.node.query.metered_reader import BYTES_PER_KEY, KEYS_ON_LOOP
 from faunadb.node.requests import Caller, Query, SchemaCall
 from faunadb.store import schema
 from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.history import mvcc_gc
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.key_encoding import DEPTH_MAX
 from support.effort import seeds
 from support.node import Cluster
 from support.node.forgeries import SOURCE, Forgery, forgeries, valid_state
+from support.node.helpers import SECONDS
 from support.node.loads import Backup, Site
 
 SHARDS = 1201  # A prime number, so that a shard has all kinds of forgery.
@@ -76,7 +79,7 @@ class SharedCluster(Site):
         self.outcome(Query(SchemaCall(SchemaRequest("commit")), tenant))
         return results + [self.run(text, tenant) for text in LATER_QUERIES]
 
-    def assert_unharmed(self) -> None:
+    def assert_unharmed(self, sweep_s: int = 0) -> None:
         """Check the work that every member, the root's administrator and other tenants do."""
         self.errors.clear()
         assert "unauthorized" == self.run("1", "team/up")
@@ -86,6 +89,7 @@ class SharedCluster(Site):
         number = max(int.from_bytes(key[1:5]) for key in self.pairs() if key[:1] == keys.SCHEMA)
         self.advance(HISTORY_S)
         self.advance(120)
+        self.cluster.tick(sweep_s * SECONDS)
         entries = keys.index_prefix(number, INDEX_MIN)
         assert [] == [key for key in self.pairs() if key.startswith(entries)]
         state = self.leader.state
@@ -183,15 +187,74 @@ def test_index_of_two_collections_is_refused() -> None:
         SharedCluster().load(state | {other: changed(NOTE, name="Other")[key]})
 
 
-def test_schema_that_was_ever_too_large_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(definitions, "LOADED_SCHEMA_BYTES_MAX", 100_000)
+def test_schema_that_is_too_large_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(definitions, "STAGED_SCHEMA_BYTES_MAX", 100_000)
     large = mvcc.encode_version({"name": "large", "data": {"a": "x" * 10_000}}, None)
     prefix = keys.document_prefix(1, SystemCollection.ROLE, 9)
-    role = {prefix + keys.suffix(1): large, prefix + keys.suffix(2): mvcc.DELETED}
+    state = source_state() | {prefix + keys.suffix(1): large}
 
-    assert "loaded" == attempt(source_state())
+    assert "loaded" == attempt(state | {prefix + keys.suffix(2): mvcc.DELETED})
     with pytest.raises(LoadRefused, match="bytes, and the limit is"):
-        SharedCluster().load(source_state() | role)
+        SharedCluster().load(state)
+
+
+def test_staged_collections_do_not_outgrow_what_a_load_accepts(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("faunadb.store.catalog.writer.STAGED_SCHEMA_BYTES_MAX", 200_000)
+    shared = SharedCluster()
+    shared.load(source_state())
+    update = "Collection.byName('Note')!.update({{ data: {{ a: ''.padEnd({}, 'x') }} }}).name"
+
+    assert "Note" == shared.run(update.format(1000), "team")
+    assert "value_too_large" == shared.run(update.format(30_000), "team")
+
+
+def test_definition_with_a_repeated_field_is_refused() -> None:
+    key = keys.document_prefix(1, SystemCollection.ROLE, 9) + keys.suffix(1)
+    name = b"\xa4name\xa1r"
+
+    assert "loaded" == attempt(source_state() | {key: b"\x01\x81" + name})
+    assert "refused" == attempt(source_state() | {key: b"\x01\x82" + name * 2})
+
+
+def test_history_removal_passes_a_database_whose_schema_it_cannot_load() -> None:
+    marker = min(key for key in source_state() if key.startswith(keys.schema_prefix(1)))
+    huge = mvcc.encode_version(bytes(KEYS_ON_LOOP * BYTES_PER_KEY), None)
+    shared = SharedCluster()
+    shared.load(source_state() | {marker: huge})
+
+    shared.assert_unharmed(sweep_s=60)
+
+
+def test_copy_of_a_copy_with_a_renamed_role_of_an_access_provider_is_loaded() -> None:
+    shared = SharedCluster()
+    shared.run(
+        "Role.create({ name: 'x' }); Role.create({ name: 'y' }); AccessProvider.create({ name: "
+        "'p', issuer: 'https://i.example', jwks_uri: 'https://i.example/k', roles: ['x', 'y'] })",
+        "bank",
+    )
+    shared.run("Role.byName('y')!.delete(); Role.byName('x')!.update({ name: 'y' })", "bank")
+
+    shared.backup().to(shared, "bank", "first").run()
+    shared.backup().to(shared, "first", "second").run()
+
+    assert ["y", "y"] == shared.run("AccessProvider.byName('p')!.roles", "second")
+
+
+@pytest.mark.parametrize(("depth", "outcome"), [(DEPTH_MAX, 0), (DEPTH_MAX + 1, "invalid_request")])
+def test_index_entry_with_the_commit_time_is_no_deeper_than_a_document(
+    depth: int, outcome: Any
+) -> None:
+    shared = SharedCluster()
+    body = f"x => Array.sequence(0, {depth}).fold(1, (inner, _) => [inner])"
+    shared.run(
+        f"Collection.create({{ name: 'Deep', computed_fields: {{ deep: {{ body: '{body}' }} }}, "
+        "indexes: { by: { values: [{ field: '.deep' }, { field: '.ts' }] } } })",
+        "bank",
+    )
+
+    assert outcome == shared.run("Deep.create({}); 0", "bank")
 
 
 @pytest.mark.parametrize("ending", [bytes(1), b"\xff" * 8], ids=["first", "last"])

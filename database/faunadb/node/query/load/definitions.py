@@ -12,7 +12,6 @@ Note: a backup has every version that its definitions ever had. A rule that is a
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import accumulate, groupby
 from typing import Annotated, Any, NoReturn
 
 import msgspec
@@ -57,6 +56,7 @@ from faunadb.store.schema import (
     FLOOR,
     SCHEMA_BYTES_MAX,
     STAGED,
+    STAGED_SCHEMA_BYTES_MAX,
     STEPS,
     collection_definition,
     definition_bytes,
@@ -70,10 +70,9 @@ from faunadb.text import MESSAGE
 
 Fields = dict[str, Any]
 Name = Annotated[str, msgspec.Meta(max_length=NAME_CHARACTERS_MAX)]
-# A collection also holds its staged definition, which the limit on a schema does not count.
-LOADED_SCHEMA_BYTES_MAX = 2 * SCHEMA_BYTES_MAX
 _SOURCES = SystemCollection.SCHEMA_SOURCE
 _DEFINITIONS = (*STAGED_COLLECTIONS, _SOURCES)
+_PARSED = (SystemCollection.COLLECTION, SystemCollection.FUNCTION, SystemCollection.ROLE)
 _PLAIN_TYPES = frozenset({type(None), bool, float, str, bytes, list, Ref, TransactionTime, Uuid})
 
 
@@ -153,6 +152,8 @@ class DefinitionChecker:
             raise Malformed("it has a TTL, or is imported or compressed")
         fields: Fields = mvcc.decode_fields(raw, ts)
         _check_storable(fields)
+        if mvcc.encode_version(mvcc.decode_fields(raw, None), None) != raw:
+            raise Malformed("it is not encoded as the store encodes it")  # such as repeated fields
         if coll == _SOURCES:
             self._check_source(doc_id, fields)
         elif coll == SystemCollection.COLLECTION:
@@ -206,11 +207,14 @@ def check_schema(reader: Reader, number: int) -> None:
     This is for the publication, when each of them has passed `DefinitionChecker`.
     """
     with _refusing("the schema of a database"):
-        growth = _schema_growth(reader, number)
-        if max(growth, default=0) > schema_version(reader, number, keys.TS_MAX):
-            raise Malformed("a definition is later than its last version")
-        sizes = accumulate(growth[ts] for ts in sorted(growth))
-        if (size_bytes := max(sizes, default=0)) > LOADED_SCHEMA_BYTES_MAX:
+        version = schema_version(reader, number, keys.TS_MAX)
+        size_bytes = 0
+        for coll in _PARSED:
+            for found in _newest_definitions(reader, number, coll):
+                if found.ts is None or found.ts > version:
+                    raise Malformed("a definition is later than its last version")
+                size_bytes += definition_bytes(coll, found.raw)
+        if size_bytes > STAGED_SCHEMA_BYTES_MAX:
             raise Malformed(f"it has {size_bytes} bytes, and the limit is {SCHEMA_BYTES_MAX}")
         owners = Counter(_index_ids(reader, number))
         if shared := [index for index, count in owners.items() if count > 1]:
@@ -226,25 +230,14 @@ def describe(error: Exception) -> str:
     return " ".join([str(error), *details])
 
 
-def _schema_growth(reader: Reader, number: int) -> Counter[int]:
-    """Return the change of `Schema.size_bytes` at each time at which a definition was written."""
-    growth = Counter[int]()
-    for coll in _DEFINITIONS:
-        start = keys.collection_prefix(number, coll)
-        pairs = reader.scan(start, keys.successor(start), reverse=True)  # oldest first
-        for _, versions in groupby(pairs, lambda pair: prefix_of(pair[0])):
-            previous_bytes = 0
-            for key, raw in versions:
-                size_bytes = definition_bytes(coll, raw)
-                growth[keys.key_ts(key)] += size_bytes - previous_bytes
-                previous_bytes = size_bytes
-    return growth
+def _newest_definitions(reader: Reader, number: int, coll: int) -> Iterator[mvcc.Version]:
+    start = keys.collection_prefix(number, coll)
+    return mvcc.scan_newest(reader, start, keys.successor(start), keys.TS_MAX)
 
 
 def _index_ids(reader: Reader, number: int) -> Iterator[int]:
     """Yield the IDs of each collection's active and staged indexes, once for each collection."""
-    start = keys.collection_prefix(number, SystemCollection.COLLECTION)
-    for found in mvcc.scan_newest(reader, start, keys.successor(start), keys.TS_MAX):
+    for found in _newest_definitions(reader, number, SystemCollection.COLLECTION):
         if not found.deleted:
             data = mvcc.decode_fields(found.raw, None)
             items = (*backing_indexes(data), *backing_indexes(staged_definition(data)))
