@@ -28,13 +28,6 @@ MUTATIONS = (
         test=f"{PAUSES}::test_paused_write_is_not_applied_after_its_retry",
     ),
     Mutation(
-        name="reads overtake the second attempt of a paused write",
-        file="node/leader/leader.py",
-        old="self._is_staging = True\n            outcome.leave_s",
-        new="outcome.leave_s",
-        test=f"{PAUSES}::test_write_commits_although_documents_keep_expiring",
-    ),
-    Mutation(
         name="scan does not resume after a pause",
         file="node/query/metered_reader.py",
         old="        self.moves += 1\n",

@@ -119,9 +119,6 @@ UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 SPACE_WAIT_MARGIN_S = 0.25
 UNSTAGED_BYTES_MAX = 4 * 1024 * 1024  # A larger transaction is encoded in a step of its own.
 KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
-# The elapsed time for `_evaluate_alone`, and the reads that can overtake its write.
-ALONE_S_MAX = 0.1
-READS_WHILE_ALONE = 2000
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -171,8 +168,7 @@ class Leader:
         self.removal_index = Index(0)  # the entry of the latest removal step
         self.role = tip.role  # before the entry at `final_index`
         self.final_index = Index(0)  # the `RoleEntry` after which this object is replaced
-        self._is_staging = False  # a large transaction, that entry, or see `_evaluate_alone`
-        self._next_alone_s = 0.0
+        self._is_staging = False  # a large transaction, or that entry
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         # A client that fails over from a slow login must still get its token from the retry.
         self._unlogged_responses = SizedCache[RequestId, QueryResponse](
@@ -515,40 +511,12 @@ class Leader:
             ts = self.timestamps.issue_after_gap(now_us, reads_count)
             if not isinstance(outcome, Evaluated) or self._is_valid(outcome, ts):
                 self._on_evaluated(write, outcome, ts, attempt.attempts_left)
-            elif not write.has_conflicted or self._clock.monotonic_s() < self._next_alone_s:
+            elif not write.has_conflicted:
                 # If it moved to a worker at once, its result would send the next write there.
                 write.has_conflicted = True
                 self._run_queue.enqueue([write], self._write_in_turn)
             else:
-                ts = self.timestamps.issue_after_gap(now_us, reads_count + READS_WHILE_ALONE)
-                self._evaluate_alone(attempt, ts)
-
-    def _evaluate_alone(self, attempt: Attempt, ts: int) -> None:
-        """Evaluate a write again, and issue no later timestamp until it has ended.
-
-        It cannot conflict then. Otherwise a write could fail for as long as the documents that it
-        reads keep expiring. All writes wait, so such attempts get at most half of the time.
-        """
-        write = attempt.write
-        began_s = self._clock.monotonic_s()
-
-        def finish(outcome: Evaluated | Failure) -> None:
-            now_s = self._clock.monotonic_s()
-            self._next_alone_s = now_s + (now_s - began_s)
-            self._is_staging = False
-            if self._resigned:
-                self.write([write])
-            else:
-                self._on_evaluated(write, outcome, ts, attempt.attempts_left)
-                self._resume_held()
-
-        outcome = self._tip.evaluate(write, ts)
-        if isinstance(outcome, Evaluation):
-            self._is_staging = True
-            outcome.leave_s = began_s + ALONE_S_MAX
-            outcome.done = finish
-        else:
-            finish(outcome)
+                self._on_evaluated(write, OverBudget("time"), ts, attempt.attempts_left)
 
     def _is_valid(self, evaluated: Evaluated, ts: int) -> bool:
         return self._tip.still_valid(evaluated, self.term) and not self._tip.expired(evaluated, ts)

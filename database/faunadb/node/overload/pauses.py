@@ -97,7 +97,6 @@ class Evaluation(TimeLimit, Generic[T]):
     stack: greenlet
     path: Path  # in the queues, once it has paused
     ceiling_s = math.inf  # for its CPU time and its waits for the disk together
-    leave_s = math.inf  # It moves to a worker at this monotonic time.
     stop: Failure | None = None  # the outcome, once it must not continue
     size_bytes = 0  # by which the process has grown in its turns
     _outcome: T | Failure | None = None
@@ -300,8 +299,6 @@ class Evaluations:
                 evaluation.stop = DeadlineExceeded(CANCELLED)
             elif now_s >= evaluation.call.deadline_s:
                 evaluation.stop = DeadlineExceeded(_TOO_SLOW)
-            elif now_s >= evaluation.leave_s:
-                evaluation.stop = OverBudget("time")
             if evaluation.stop is not None:
                 self._take_turn(evaluation)
 

@@ -17,7 +17,6 @@ from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import DeadlineExceeded, TooManyPending
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.model.codec import HashResult, PasswordCheck, QueryResponse
-from faunadb.node.leader.leader import ALONE_S_MAX
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.overload.pauses import Evaluations
 from faunadb.node.requests import Caller, Evaluated, Outcome
@@ -229,25 +228,20 @@ def test_document_expires_during_a_pause(world: World, text: str, expected: int)
     assert expected == value(world.pause(text, 4, lambda: world.cluster.tick(2 * SECONDS)))
 
 
-def test_write_commits_although_documents_keep_expiring(world: World) -> None:
+def test_write_moves_to_a_worker_if_documents_keep_expiring(world: World) -> None:
     world.data("""Set.sequence(0, 300).forEach(i =>
         Item.create({n: 0, ttl: Time.now().add(i, "milliseconds")}))""")
     world.evaluations.now_s = stepping_clock(0.002)
     world.leader.clock.cpu_s = float  # type: ignore[method-assign]
     outcomes = world.leader.submit(query(COPY, caller=SHOP))
-    times = []
     while not (outcomes or world.leader.workers.jobs):
         world.cluster.now_s += 0.0003
-        times.append(world.leader.submit(query("Total.all().count()", caller=SHOP)))
         world.leader.sync()
         world.leader.member.end_batch()
-    world.cluster.pump()
 
-    written: Any = outcomes[0]
-    assert 15 == value(written)
-    for (read,) in times:
-        assert isinstance(read, QueryResponse)
-        assert (read.txn_ts > written.txn_ts) == value(read)
+    assert 1 == len(world.leader.workers.jobs)
+    run_workers(world.leader)
+    assert 15 == value(*outcomes)
 
 
 def test_paused_read_does_not_skip_documents_that_were_deleted_later(world: World) -> None:
@@ -341,25 +335,6 @@ def test_write_that_conflicts_after_a_pause_reserves_nothing(world: World) -> No
 
     assert 1 == len(world.leader.workers.jobs)
     assert 0 == world.leader.member.leadership.reservation_counts.granted
-
-
-def test_write_that_is_evaluated_alone_holds_the_others_only_briefly(world: World) -> None:
-    world.data('Item.create({id: 0, n: 0, ttl: Time.now().add(1, "second")}).id')
-    leader = world.leader.member.leadership.leader
-    assert leader is not None
-    world.evaluations.now_s = stepping_clock(1)
-    world.leader.clock.cpu_s = float  # type: ignore[method-assign]
-    world.leader.submit(query(COPY, caller=SHOP))
-    (write,) = world.leader.member.router.admitted()
-    write.has_conflicted = True
-    world.cluster.now_s += 2
-    while not leader._is_staging:
-        world.leader.member.end_batch()
-    world.cluster.now_s += ALONE_S_MAX
-    world.leader.member.end_batch()
-
-    assert not leader._is_staging
-    assert 1 == len(world.leader.workers.jobs)
 
 
 def test_scan_that_times_out_in_any_pause_reads_no_further(world: World) -> None:
