@@ -11,6 +11,7 @@ from mutation.aggregates import MUTATIONS as AGGREGATES
 from mutation.authorization import MUTATIONS as AUTHORIZATION
 from mutation.backups import MUTATIONS as BACKUPS
 from mutation.batches import MUTATIONS as BATCHES
+from mutation.commit_time import MUTATIONS as COMMIT_TIME
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.executor import MUTATIONS as EXECUTOR
@@ -37,6 +38,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *NETWORK,
     *NODE,
     *PAUSES,
+    *COMMIT_TIME,
     *STATE,
     *TRANSACTIONS,
     *BATCHES,

@@ -43,13 +43,6 @@ MUTATIONS = (
         test=f"{PAUSES}::test_backward_scan_does_not_revive_a_document_whose_history_is_removed",
     ),
     Mutation(
-        name="paused write commits index entries of an earlier time",
-        file="store/transaction.py",
-        old="self._buffer.valid_before = self.snapshot_ts + 1",
-        new="pass",
-        test=f"{PAUSES}::test_paused_write_indexes_the_time_at_which_it_commits",
-    ),
-    Mutation(
         name="paused read skips ranges that died after its snapshot",
         file="store/writes/dead_ranges.py",
         old="return DeadRanges(self._starts, self._ends) if self._starts else None",

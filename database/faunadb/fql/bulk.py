@@ -124,7 +124,9 @@ def _batch(
         except QueryError as error:
             reason = f"The document with the ID {doc.id} failed: {full_message(error)}"
             raise QueryError(error.code, reason) from None
-        is_full = rt.view.bytes_written > WRITTEN_BYTES_MAX or rt.view.bytes_read > READ_BYTES_MAX
+        is_full = (
+            rt.view.transaction_bytes > WRITTEN_BYTES_MAX or rt.view.bytes_read > READ_BYTES_MAX
+        )
         if is_full or budget.is_late():
             break
     following = next(remaining, None)

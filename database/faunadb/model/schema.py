@@ -257,6 +257,12 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         return tuple([index for index in self.indexes if index.status is not IndexStatus.FAILED])
 
     @cached_property
+    def maintained_by_id(self) -> Mapping[int, IndexDefinition]:
+        """The maintained indexes and aggregates. Of several with one ID, it has the constraint."""
+        maintained = (*self.maintained_indexes, *self.maintained_aggregates)
+        return {index.id: index for index in sorted(maintained, key=lambda index: index.unique)}
+
+    @cached_property
     def mva_indexes(self) -> tuple[IndexDefinition, ...]:
         """The indexes in which one document can have several entries."""
         return tuple([index for index in self.indexes if any(path.mva for path in index.paths)])

@@ -7,13 +7,15 @@ Note: a `TransactionTime` in a buffered version stays a placeholder until the le
 transaction's timestamp.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import suppress
 
 import msgspec
 
-from faunadb.model.schema import Document, IndexDefinition
+from faunadb.model.schema import Document, IndexDefinition, Schema
 from faunadb.store.catalog.index_backfill import retire_text_index
 from faunadb.store.documents import DecodedVersions, as_staged
+from faunadb.store.indexes.commit_time import FieldEvaluator, Provisional, find_pending
 from faunadb.store.indexes.entries import (
     Entry,
     IndexContext,
@@ -23,9 +25,11 @@ from faunadb.store.indexes.entries import (
 )
 from faunadb.store.indexes.totals import increments_between
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.writes.buffer import Buffer
+from faunadb.store.writes.buffer import PAIR_BYTES, Buffer, TransactionTooLarge
 from faunadb.store.writes.constraints import check_unique, other_holders
 from faunadb.store.writes.document_writes import WrittenDocument, encode_document
+from faunadb.store.writes.effects import Pending
+from faunadb.store.writes.increments import buffer_increments
 
 
 class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
@@ -33,6 +37,8 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
 
     buffer: Buffer
     decoded: DecodedVersions
+    schema: Schema
+    computer: Callable[[Schema], FieldEvaluator]
     written: dict[bytes, WrittenDocument] = {}
 
     def put(self, context: IndexContext, new: Document, *, enforce_unique: bool) -> None:
@@ -55,6 +61,8 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
             )
             before = self._entries(context, indexes, old)
         entries = self._entries(context, indexes, new, before if enforce_unique else None)
+        if state.pending or raw.find(mvcc.PLACEHOLDER) >= 0:
+            state.replace_pending(buffer, self._pending(context, new, before, entries))
         if coll.has_aggregates:
             state.replace_increments(buffer, increments_between(context, old, new, unchanged))
         state.replace(buffer, prefix, Entry(raw, None), before, entries)
@@ -66,6 +74,8 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         prefix = keys.document_prefix(buffer.scope, coll.id, doc_id)
         state = self._begin(context, prefix)
         state.deleted = True
+        if state.pending:
+            state.replace_pending(buffer, ())
         never_stored = state.base is None or state.base.deleted
         old = state.indexed
         version = None if never_stored else Entry(mvcc.DELETED, None)
@@ -79,7 +89,44 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         state = self.written.pop(keys.document_prefix(self.buffer.scope, coll, doc_id), None)
         if state is not None:
             self.buffer.discard_writes(state.own)
+            state.replace_pending(self.buffer, ())
             state.replace_increments(self.buffer, {})
+
+    def withhold_pending(self) -> Pending:
+        """Remove the provisional writes of the pending documents, and all others to their indexes.
+
+        Deferred entries of other documents stay in the buffer. The query must have ended.
+        """
+        buffer = self.buffer
+        pending = [each for state in self.written.values() for each in state.pending]
+        for each in pending:
+            # Only the size at the commit matters, and that is checked there.
+            with suppress(TransactionTooLarge):
+                self._withdraw(each)
+        heads = {keys.index_prefix(buffer.scope, each.document.index) for each in pending}
+        writes = [
+            (prefix, entry.raw, entry.growth_bytes)
+            for prefix, entry in buffer.own.items()
+            if entry.deferred is None and prefix[: keys.HEAD_BYTES] in heads
+        ]
+        size_bytes = buffer.reserved_bytes + buffer.bytes_written
+        buffer.discard_writes([prefix for prefix, _, _ in writes])
+        return Pending(
+            tuple([each.document for each in pending]),
+            frozenset([each.document.coll for each in pending]),
+            tuple(sorted(writes)),
+            size_bytes - buffer.bytes_written,
+            buffer.bytes_written + PAIR_BYTES * len(buffer.own) + buffer.growth_bytes,
+        )
+
+    def _withdraw(self, pending: Provisional) -> None:
+        """Leave the writes to an index as if the document had been deleted."""
+        buffer = self.buffer
+        if pending.increments:
+            buffer_increments(buffer, pending.increments, undo=True)
+        else:
+            buffer.discard_writes(buffer.own.keys() & pending.document.provisional)
+            buffer.write([(prefix, Entry(mvcc.DELETED, None)) for prefix in pending.stored])
 
     def is_unused(self, coll: int, doc_id: int) -> bool:
         """Return True if no version of any age has this ID."""
@@ -115,6 +162,22 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
             if base is not None and not base.deleted and (coll.indexes or coll.staged):
                 state.indexed = self.decoded.document(base, coll)
         return state
+
+    def _pending(
+        self,
+        context: IndexContext,
+        document: Document,
+        before: dict[bytes, Entry],
+        entries: dict[bytes, Entry],
+    ) -> list[Provisional]:
+        """Return the result of `find_pending` for the active and the staged schema."""
+        evaluator = self.computer(self.schema)
+        found = [*find_pending(context, evaluator, document, before, entries)]
+        if (staged := context.coll.staged) is not None and staged.backing_indexes:
+            migrated = as_staged(staged, document, context.meter)
+            context = msgspec.structs.replace(context, coll=staged)
+            found += find_pending(context, evaluator, migrated, before, entries)
+        return found
 
     def _entries(
         self,

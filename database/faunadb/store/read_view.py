@@ -22,7 +22,8 @@ from faunadb.model.text_query import TextQuery
 from faunadb.model.values import Time, TransactionTime, Value, resolved
 from faunadb.store.documents import DecodedVersions
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
-from faunadb.store.indexes.entries import Compute, IndexContext, check_analyzer, check_collation
+from faunadb.store.indexes.commit_time import FieldEvaluator
+from faunadb.store.indexes.entries import IndexContext, check_analyzer, check_collation
 from faunadb.store.indexes.history import historical_entries, history_unavailable
 from faunadb.store.indexes.text_search import TextSearch
 from faunadb.store.indexes.totals import decode_total
@@ -44,7 +45,7 @@ from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.effects import ReadSet
 
 LOOKUPS_BYTES_MAX = 256 * 1024  # Of the covered values that one call of `lookups` returns.
-ComputeFactory = Callable[[Schema], Compute]
+ComputeFactory = Callable[[Schema], FieldEvaluator]
 Ordered = Callable[[Iterable[Pair]], Iterator[Pair]]  # It sorts the entries with truncated keys.
 _TYPES_WITH_PENDING_TIMES = frozenset({TransactionTime, dict, list})
 
@@ -371,4 +372,4 @@ class ReadView:
     def _compute(
         self, coll: CollectionDefinition, name: str, document: Document, now_us: int
     ) -> Value:
-        return self._computer(self.schema)(coll, name, document, now_us)
+        return self._computer(self.schema).compute(coll, name, document, now_us)

@@ -8,10 +8,9 @@ passes documents to a `DocumentWriter`, and definitions to a `CatalogWriter`. Wr
 from collections.abc import Callable, Iterator
 from typing import Self
 
-from faunadb.errors import QueryError
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import DATABASES, CollectionDefinition, Document, IndexDefinition, Schema
-from faunadb.model.values import Fields, Time, Value
+from faunadb.model.values import Fields, Time
 from faunadb.store.catalog.databases import (
     NUMBER_MAX,
     descendant_numbers,
@@ -25,8 +24,6 @@ from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.document_writer import DocumentWriter
 from faunadb.store.documents import decode_without_data
-from faunadb.store.indexes.commit_time import time_dependent_index
-from faunadb.store.indexes.entries import IndexContext
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import COMPRESSED_FROM_BYTES
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -71,7 +68,7 @@ class QueryView(ReadView):
             complete_through_us = snapshot_ts
         ReadView.__init__(self, buffer, schema, computer, complete_through_us)
         self.ancestors, self._schema_of, self._generate_id = ancestors, schema_of, generate_id
-        self._writer = DocumentWriter(buffer, self._decoded)
+        self._writer = DocumentWriter(buffer, self._decoded, schema, computer)
 
     # ------------------------------------------------------------ other databases
 
@@ -259,28 +256,6 @@ class QueryView(ReadView):
         """Return True if no version of any age has this ID. Ascending IDs share one lookup."""
         return self._writer.is_unused(coll, doc_id)
 
-    def _compute(
-        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
-    ) -> Value:
-        """Tie the query to its snapshot's time if an indexed value depends on the commit time.
-
-        A worker cannot commit at that time, and raises `invalid_request` instead.
-        """
-        value = super()._compute(coll, name, document, now_us)
-        if document.ts is not None:
-            return value
-        context = IndexContext(self.schema.scope, coll, super()._compute, now_us, self._meter)
-        if (index := time_dependent_index(context, name, document, value)) is not None:
-            if self._complete_through_us != self.snapshot_ts:
-                raise QueryError(
-                    "invalid_request",
-                    f"Index {index.name} covers a computed field that depends on the transaction's "
-                    "time, which is not known yet in a long-running query. Write fewer documents "
-                    "per query, or store `Time.now()` in place of `TransactionTime()`.",
-                )
-            self._buffer.valid_before = self.snapshot_ts + 1
-        return value
-
     # ------------------------------------------------------------ writing definitions
 
     def feature_level(self) -> int:
@@ -308,14 +283,23 @@ class QueryView(ReadView):
         return self._buffer.bytes_written
 
     @property
+    def transaction_bytes(self) -> int:
+        """`bytes_written` and what the work at the commit counts against the same limit."""
+        return self._buffer.bytes_written + self._buffer.reserved_bytes
+
+    @property
     def is_audited(self) -> bool:
         """Whether the query has written a definition or a secret."""
         return self._buffer.is_audited
 
     def effects(self, base: tuple[int, int], leader_term: int) -> Effects:
-        """Return the query's read set and writes. `base` is the (term, index) that it read at."""
+        """Return the query's read set and writes. `base` is the (term, index) that it read at.
+
+        If the result has `pending` documents, this takes their indexes out of the view for good.
+        """
         if self._buffer.schema_changed:
             bump_schema_version(self._buffer)
+        pending = self._writer.withhold_pending() if self._buffer.reserved_bytes else None
         own = self._buffer.own
         writes = []
         deferred = []
@@ -354,4 +338,5 @@ class QueryView(ReadView):
             ),
             growth_bytes=self._buffer.growth_bytes,
             may_have_secret=self._buffer.is_audited,
+            pending=pending,
         )

@@ -4,7 +4,7 @@ import itertools
 from typing import Any
 
 from faunadb.fql.compile import compiler_of
-from faunadb.fql.executor.computed_index import index_field_evaluator
+from faunadb.fql.executor.computed_index import IndexFieldEvaluator
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.schema_api.endpoints import SchemaRequest, SchemaResponse, handle_schema_request
 from faunadb.fql.wire.tagged import Format
@@ -22,7 +22,7 @@ class RealStore:
     def view(self) -> Any:
         self.world.now_us = max(self.world.now_us, self.world.overlay.last_ts) + 1_000_000 - 1
         view = self.world.view()
-        view._computer = lambda schema: index_field_evaluator(schema, compiler_of(schema))
+        view._computer = lambda schema: IndexFieldEvaluator(schema, compiler_of(schema))
         return view
 
     def commit(self, view: Any) -> None:

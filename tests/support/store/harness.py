@@ -2,7 +2,11 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any, cast
 
+from faunadb.fql.compile import compiler_of
+from faunadb.fql.executor.computed_index import IndexFieldEvaluator
 from faunadb.model.codec import Payload, RequestId, Transaction, encode_payload
 from faunadb.model.schema import (
     CollectionDefinition,
@@ -11,6 +15,7 @@ from faunadb.model.schema import (
     IndexStatus,
     IndexValue,
     Path,
+    Schema,
     SystemCollection,
 )
 from faunadb.model.values import Fields, Time, Value
@@ -27,6 +32,7 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects, seal
 from faunadb.store.writes.increments import with_totals
+from faunadb.store.writes.pending import with_final_entries
 from support.store.memory import MemoryKeyValue
 
 LEADER_TERM = 1
@@ -130,9 +136,13 @@ class StoreHarness:
                 schema,
                 snapshot_ts=self.now_us,
                 generate_id=self.ids.generate,
-                computer=lambda _: self.compute,
+                computer=self.computer,
                 schema_of=lambda number: self.schemas.at(tip, number, self.now_us),
             )
+
+    def computer(self, _: Schema) -> Any:
+        """Return a `FieldEvaluator` with `compute`, for documents without a `TransactionTime`."""
+        return SimpleNamespace(compute=self.compute)
 
     def run(self, program: Program, *, apply: bool = True) -> Effects:
         """Evaluate a program at the tip, append its writes and, by default, apply them."""
@@ -147,6 +157,8 @@ class StoreHarness:
     ) -> int:
         """Append the effects at the next timestamp and return it. By default, also apply them."""
         self.now_us = max(self.now_us, self.overlay.last_ts) + 1
+        if effects.pending is not None:
+            effects = self._with_final_entries(effects)
         if effects.increments:
             with self.kv.read() as reader:
                 effects = with_totals(effects, self.overlay.over(reader), self.now_us)
@@ -156,6 +168,18 @@ class StoreHarness:
         if apply:
             self.apply()
         return self.now_us
+
+    def _with_final_entries(self, effects: Effects) -> Effects:
+        with self.kv.read() as reader:
+            tip = self.overlay.over(reader)
+            schema = self.schemas.at(tip, effects.database, self.now_us)
+            evaluator = IndexFieldEvaluator(schema, compiler_of(schema))
+            steps = with_final_entries(effects, schema, evaluator, lambda: tip, self.now_us)
+            while True:
+                try:
+                    next(steps)
+                except StopIteration as end:
+                    return cast("Effects", end.value)
 
     def append(self, payload: Payload) -> None:
         index = self.overlay.last[1] + 1

@@ -7,21 +7,27 @@ The store calls this for every version that it indexes. On the event loop, an ev
 long or uses a regular expression moves its query to a worker. One that exceeds the limit of a
 worker rejects the write. Neither that nor a stack overflow may be indexed as null: the entry
 computed when the document is written could then differ from the one computed when it is deleted.
-The use of a named time zone also rejects the write.
+The use of a named time zone also rejects the write. A field that reads `TransactionTime()` is
+computed again by the leader, so it has the limits of the event loop wherever its query runs.
 The length of the code is limited when the index is defined (`catalog/validate_collection.py`).
 
 Note: the document is not read from a view. The code runs with a view that rejects every access.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from itertools import takewhile
 from typing import Any, NoReturn
 
 import msgspec
 
+from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, STEPS_ON_LOOP, OverBudget
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import READ, Compiler, Context, Doc, Lambda, Runtime
 from faunadb.fql.runtime.storable import to_stored
+from faunadb.fql.syntax.nodes import Chain, Field, ShortLambda, This, Variable
+from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.schema import CollectionDefinition, Document, Schema
 from faunadb.model.values import Time, Value, resolved
 
@@ -38,7 +44,7 @@ class NotIndexable(Exception):
 class _NoReadView:
     """A view that provides the schema and rejects every read and write."""
 
-    bytes_read = bytes_written = 0
+    bytes_read = bytes_written = transaction_bytes = 0
     ancestors = ()
 
     def __init__(self, schema: Schema) -> None:
@@ -66,53 +72,113 @@ class _NoReadView:
     rows = index_rows = totals = probe = search = _reject
 
 
-def index_field_evaluator(
-    schema: Schema, compiler: Compiler, *, is_on_loop: bool = False
-) -> Callable[[CollectionDefinition, str, Document, int], Value]:
-    """Return the function that the store calls to evaluate an indexed computed field.
+class IndexFieldEvaluator(msgspec.Struct, frozen=True):
+    """The store's `FieldEvaluator`.
 
-    With `is_on_loop`, the function raises `OverBudget` for a field that needs a worker.
+    With `is_on_loop`, `compute` raises `OverBudget` for a field that needs a worker.
     """
 
-    def compute(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
-        field = next(field for field in coll.computed_fields if field.name == name)
+    schema: Schema
+    compiler: Compiler
+    is_on_loop: bool = False
+
+    def compute(
+        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
+    ) -> Value:
         steps_max = STEPS_MAX if document.ts is None else STORED_STEPS_MAX
-        if is_on_loop:
+        if self.is_on_loop:
             steps_max = STEPS_ON_LOOP
-        seen = schema
-        if schema.collections.get(coll.id) is not coll:  # The definition is new or staged.
-            seen = msgspec.structs.replace(
-                schema, collections={**schema.collections, coll.id: coll}
-            )
-        rt = Runtime(_NoReadView(seen), Context(), compiler, steps_left=steps_max)
-        rt.effect_limit = READ
-        rt.effect_scope = "computed fields"
-        rt.computing = 1
-        doc = Doc(coll.id, document.id)
-        doc.version, doc.epoch = _with_timestamp(document, now_us), rt.epoch
         try:
-            code = compiler.function(field.body, f"*computed_field:{coll.name}:{name}*")
-            stored: Value = to_stored(rt, rt.call(Lambda(code, []), [doc]))
-        except QueryError:
-            return None
+            return self._evaluate(coll, name, _with_timestamp(document, now_us), steps_max)[0]
         except OverBudget:
-            if is_on_loop:
+            if self.is_on_loop:
                 raise
             reason = (
                 f"takes more than {steps_max} steps. Make the document smaller or the field "
                 "simpler, or store the value in the document."
             )
-        except NotIndexable as error:
-            reason = str(error)
-        else:
-            return stored
-        raise QueryError(
-            "invalid_request",
-            f"Collection {coll.name} cannot index the document with id {document.id}: its "
-            f"computed field {name} {reason}",
-        )
+        raise _cannot_index(coll, name, document, reason)
 
-    return compute
+    def compute_pending(
+        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
+    ) -> tuple[Value, int]:
+        try:
+            return self._evaluate(coll, name, _with_timestamp(document, now_us), STEPS_ON_LOOP)
+        except OverBudget:
+            reason = (
+                "reads `TransactionTime()`, so it is computed during the commit. There it may take "
+                f"{STEPS_ON_LOOP} steps, and cannot use a regular expression. Move the costly part "
+                "into another computed field, or store `Time.now()`."
+            )
+        raise _cannot_index(coll, name, document, reason)
+
+    def inputs(self, coll: CollectionDefinition, name: str) -> tuple[tuple[str, ...], ...]:
+        return _inputs(self.schema.scope, _body(coll, name))
+
+    def _evaluate(
+        self, coll: CollectionDefinition, name: str, document: Document, steps_max: int
+    ) -> tuple[Value, int]:
+        """Return the value of a field and the steps that it took. Raises `OverBudget`."""
+        schema = self.schema
+        if schema.collections.get(coll.id) is not coll:  # The definition is new or staged.
+            schema = msgspec.structs.replace(
+                schema, collections={**schema.collections, coll.id: coll}
+            )
+        rt = Runtime(_NoReadView(schema), Context(), self.compiler, steps_left=steps_max)
+        rt.effect_limit = READ
+        rt.effect_scope = "computed fields"
+        rt.computing = 1
+        doc = Doc(coll.id, document.id)
+        doc.version, doc.epoch = document, rt.epoch
+        try:
+            code = self.compiler.function(_body(coll, name), f"*computed_field:{coll.name}:{name}*")
+            value: Value = to_stored(rt, rt.call(Lambda(code, []), [doc]))
+        except QueryError:
+            value = None
+        except NotIndexable as error:
+            raise _cannot_index(coll, name, document, str(error)) from None
+        return value, steps_max - rt.steps_left
+
+
+def _body(coll: CollectionDefinition, name: str) -> str:
+    return next(field.body for field in coll.computed_fields if field.name == name)
+
+
+def _cannot_index(
+    coll: CollectionDefinition, name: str, document: Document, reason: str
+) -> QueryError:
+    return QueryError(
+        "invalid_request",
+        f"Collection {coll.name} cannot index the document with id {document.id}: its "
+        f"computed field {name} {reason}",
+    )
+
+
+@memoized(lambda _, body: code_bytes(body))
+def _inputs(database: int, body: str) -> tuple[tuple[str, ...], ...]:
+    """Return the path of each use of a field's argument. Any other use can read all fields.
+
+    A variable that shadows the argument counts too, which can only add paths.
+
+    >>> _inputs(0, "doc => doc.a.b.toDate() == doc.c"), _inputs(0, "doc => doc[doc.key]")
+    ((('a', 'b'), ('c',)), ((), ('key',)))
+    """
+    function = parse_lambda(body)
+    names = []
+    if not isinstance(function, ShortLambda):
+        if function.variadic is not None:
+            return ((),)
+        names = [parameter.name for parameter in function.parameters]
+    found = list(walk_nodes(function.body))
+    links = {id(node.base): node.links for node in found if isinstance(node, Chain)}
+    paths = set()
+    for node in found:
+        is_this = isinstance(node, This) and isinstance(function, ShortLambda)
+        if is_this or (isinstance(node, Variable) and node.name in names):
+            fields: Any = takewhile(lambda link: isinstance(link, Field), links.get(id(node), ()))
+            path = tuple([field.name for field in fields])
+            paths.add(path[1:] if path[:1] == ("data",) else path)
+    return tuple(sorted(paths))
 
 
 def _with_timestamp(document: Document, now_us: int) -> Document:

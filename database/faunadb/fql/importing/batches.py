@@ -111,7 +111,7 @@ def import_batch(
     for position in range(len(lines)) if receipt is None else rejected:
         writer.add(position, lines[position])
         result.consumed = max(result.consumed, position + 1)
-        if view.bytes_written > WRITTEN_BYTES_MAX:
+        if view.transaction_bytes > WRITTEN_BYTES_MAX:
             break
     if missing := writer.decoder.values.missing_collections:
         return BatchResult(missing_collections=sorted(missing)[:MISSING_COLLECTIONS_MAX])

@@ -180,7 +180,10 @@ def _fetch(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
         document = find_definition(rt, doc.coll, doc.name, at)
         if document is not None:
             doc.id = document.id
-    elif doc.id < 0 or (doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections):
+    elif doc.id < 0 or not (
+        # An indexed computed field must fail alike before and after the deletion of a collection.
+        doc.coll in SYSTEM_NAMES or doc.coll in rt.schema.collections or rt.computing
+    ):
         document = None
     else:
         document = rt.view.get(doc.coll, doc.id, at=at)

@@ -277,6 +277,10 @@ class View(Protocol):
         ...
 
     @property
+    def transaction_bytes(self) -> int:
+        """`bytes_written` and what the work at the commit counts against the same limit."""
+
+    @property
     def bytes_written(self) -> int:
         """The size of the buffered writes, including index entries."""
         ...

@@ -119,6 +119,7 @@ UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 SPACE_WAIT_MARGIN_S = 0.25
 UNSTAGED_BYTES_MAX = 4 * 1024 * 1024  # A larger transaction is encoded in a step of its own.
 KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
+PENDING_BYTES_PER_READ = 512  # The same for the size of pending documents.
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -275,6 +276,8 @@ class Leader:
             write.done(not_writable(obstacle))
         elif self._clock.monotonic_s() >= write.deadline_s:
             write.done(DeadlineExceeded("The deadline passed before the write was proposed."))
+        elif writes and evaluated.effects.pending is not None:
+            self._propose_with_final_entries(write, evaluated, ts)
         elif refusal := check_backlog(
             self._memory,
             self._core.uncommitted_bytes + self.proposals.payload_bytes,
@@ -685,6 +688,23 @@ class Leader:
         else:
             write.done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
 
+    def _propose_with_final_entries(self, write: Call, evaluated: Evaluated, ts: int) -> None:
+        """Compute the entries that depend on `ts`, and check the write again (safety rule 52)."""
+        share = _share(write.query, evaluated)
+
+        def steps() -> Iterator[Writes]:
+            nonlocal evaluated
+            evaluated = yield from self._tip.with_final_entries(write.query, evaluated, ts)
+
+        def propose(_: Writes) -> None:
+            self._check_and_propose(write, evaluated, ts)
+
+        remaining = steps()
+        if next(remaining, None) is None:
+            propose(())
+        else:
+            self._stage(remaining, propose, write, share)
+
     def _stage_parts(
         self, evaluated: Evaluated, ts: int, encoded: bytearray
     ) -> Generator[Writes, None, Evaluated]:
@@ -782,6 +802,9 @@ def _cost(evaluated: Evaluated) -> WriteCost:
 def _reads_during_staging(evaluated: Evaluated) -> int:
     """Return the number of timestamps to leave for the reads that overtake a transaction."""
     count = len(evaluated.effects.writes) + len(evaluated.effects.deferred)
+    pending = evaluated.effects.pending
+    if pending is not None:
+        return count // KEYS_PER_READ + pending.size_bytes // PENDING_BYTES_PER_READ
     return count // KEYS_PER_READ if count > PART_PAIRS_MAX else 0
 
 
@@ -791,6 +814,8 @@ def _share(query: Query, evaluated: Evaluated) -> Share:
     size_bytes = effects.stored_bytes + len(evaluated.response.data)
     size_bytes += KEY_BYTES * (len(effects.writes) + len(effects.loaded))
     size_bytes += DEFERRED_KEY_BYTES * len(effects.deferred)
+    if effects.pending is not None:
+        size_bytes += effects.pending.size_bytes
     size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
     return query.tenant.path, min(size_bytes, WRITE_BYTES_MAX)
 

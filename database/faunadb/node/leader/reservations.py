@@ -435,6 +435,8 @@ def _reservation(number: int, attempt: Attempt, conflict: Conflict) -> _Reservat
 def _written(effects: Effects, ts: int) -> list[bytes]:
     # Resolving a deferred key is slow. A conflict that is missed here only costs an attempt.
     prefixes = [key.prefix_at(ts) for key, _ in effects.deferred[:PART_PAIRS_MAX]]
+    if effects.pending is not None:
+        prefixes += effects.pending.prefixes()
     return [*prefixes, *map(itemgetter(0), effects.writes)]
 
 

@@ -13,6 +13,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
+from typing import cast
 
 import msgspec
 
@@ -23,6 +24,7 @@ from faunadb.model.role import Role
 from faunadb.model.schema import Schema
 from faunadb.node.call import Call
 from faunadb.node.freeing import free_later
+from faunadb.node.leader.final_entries import finalize
 from faunadb.node.overload.pauses import Evaluation, Failure
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
@@ -59,6 +61,7 @@ from faunadb.store.writes.increments import with_totals, with_totals_in_steps
 # The time limit of one scan for expired history or for index builds. A scan blocks the event loop,
 # and each page may need a disk read.
 BACKGROUND_STEP_S_MAX = 0.005
+STEP_DOCUMENTS_MAX = 100  # The pending documents of one step, which has the same time limit.
 SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
@@ -258,6 +261,39 @@ class LeaderTip:
         for database, _ in effects.quotas:
             self._claims.append((index, database, size_bytes))
             self._claimed_bytes[database] += size_bytes
+
+    def with_final_entries(
+        self, query: Query, evaluated: Evaluated, ts: int
+    ) -> Generator[Writes, None, Evaluated]:
+        """Compute the pending entries of the transaction that is proposed next (safety rule 52).
+
+        Yield an empty part after each step. A small transaction needs only one, and yields nothing.
+        """
+        while True:
+            try:
+                reader = MeteredReader(self._view().tip, self._clock.monotonic_s)
+                schema = self._schema(reader, ts, evaluated.effects.database)
+                break
+            except OverBudget:
+                yield ()  # A large schema is being loaded.
+        pieces = finalize(
+            query,
+            evaluated,
+            ts,
+            schema=schema,
+            tip=lambda: self._view().tip,
+            on_internal_error=self._engine.on_internal_error,
+        )
+        while True:
+            is_late = _is_late(self._clock)
+            for _ in range(STEP_DOCUMENTS_MAX):
+                try:
+                    next(pieces)
+                except StopIteration as end:
+                    return cast("Evaluated", end.value)
+                if is_late():
+                    break
+            yield ()
 
     def with_totals(self, evaluated: Evaluated, ts: int) -> Evaluated:
         """Resolve the increments of the transaction that is proposed next (safety rule 40)."""

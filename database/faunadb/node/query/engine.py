@@ -23,7 +23,7 @@ from faunadb.fql.auth.authenticate import authenticate
 from faunadb.fql.auth.database_scope import select_database, unauthorized, with_inherited_settings
 from faunadb.fql.auth.password_state import PasswordState, SpeculationEnded
 from faunadb.fql.compile import compiler_of
-from faunadb.fql.executor.computed_index import index_field_evaluator
+from faunadb.fql.executor.computed_index import IndexFieldEvaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
@@ -49,7 +49,6 @@ from faunadb.node.query.responses import (
 )
 from faunadb.node.requests import Access, Caller, Fql, NotReadOnly, Query
 from faunadb.node.tenants.logins import handles_passwords, parse_request, plain_call
-from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView, SchemaOf
@@ -402,9 +401,9 @@ def _reservable(query: Query, context: Context, schema: Schema) -> frozenset[int
     return None if called and not handles_passwords([called], schema) else frozenset()
 
 
-def _computer(schema: Schema) -> Compute:
-    return index_field_evaluator(schema, compiler_of(schema))
+def _computer(schema: Schema) -> IndexFieldEvaluator:
+    return IndexFieldEvaluator(schema, compiler_of(schema))
 
 
-def _computer_on_loop(schema: Schema) -> Compute:
-    return index_field_evaluator(schema, compiler_of(schema), is_on_loop=True)
+def _computer_on_loop(schema: Schema) -> IndexFieldEvaluator:
+    return IndexFieldEvaluator(schema, compiler_of(schema), is_on_loop=True)

@@ -24,7 +24,7 @@ import msgspec
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
-from faunadb.fql.executor.computed_index import index_field_evaluator
+from faunadb.fql.executor.computed_index import IndexFieldEvaluator
 from faunadb.fql.executor.cursors import DecodedCursor, OutdatedCursor, decode_event_source
 from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
@@ -289,7 +289,7 @@ class _Page:
         compiler = compiler_of(feed.schema)
         self._compiler = within_budget(compiler, feed.budget)
         is_on_loop = not feed.budget.deep
-        self._compute = index_field_evaluator(feed.schema, compiler, is_on_loop=is_on_loop)
+        self._compute = IndexFieldEvaluator(feed.schema, compiler, is_on_loop=is_on_loop).compute
 
     def fill(self) -> None:
         """Process changes in order until the page is full or none are left."""

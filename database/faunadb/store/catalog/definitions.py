@@ -30,7 +30,7 @@ from faunadb.store.catalog.duplicates import count_duplicates, queue_search, sea
 from faunadb.store.catalog.index_builds import BuildPosition, is_queued, save_build_position
 from faunadb.store.documents import decode_document
 from faunadb.store.horizon import history_floor
-from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries
+from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries, get_path
 from faunadb.store.indexes.reuse import (
     Backing,
     ReusableIndexes,
@@ -39,6 +39,7 @@ from faunadb.store.indexes.reuse import (
     with_steps,
 )
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.key_encoding import has_transaction_time
 from faunadb.store.meter import meter_of
 from faunadb.store.schema import (
     BACKING,
@@ -80,6 +81,8 @@ def prepare_collection(
     """
     before = stored_collection(buffer, doc_id)
     reusable = ReusableIndexes(before, data, steps)
+    all_steps = _all_steps(before, steps)
+    may_build &= not _may_compute_with_commit_time(data, all_steps)
     is_small = may_build and _count_documents(buffer, doc_id) <= SYNC_BUILD_DOCUMENTS_MAX
     backing: dict[bytes, Backing] = {}
     new_ids: set[int] = set()
@@ -99,7 +102,7 @@ def prepare_collection(
     if steps and not staging:
         reusable.check_unique_constraints(shapes(data), backing)
     prepared: Fields = {**data, BACKING: list(backing.values())}
-    if all_steps := _all_steps(before, steps):
+    if all_steps:
         prepared[STEPS] = all_steps
     floor = _new_floor(doc_id, before, prepared, buffer.ts)
     if floor:
@@ -115,6 +118,19 @@ def prepare_collection(
             )
     _search_constraints(buffer, doc_id, before, prepared, is_small=is_small, staging=staging)
     return prepared
+
+
+def _may_compute_with_commit_time(data: Fields, all_steps: list[Value]) -> bool:
+    """Return whether an indexed computed field may read a backfill of this transaction's time.
+
+    Such an index can be built only after the commit (safety rule 52).
+    """
+    computed = data.get("computed_fields")
+    return (
+        isinstance(computed, dict)
+        and any(has_transaction_time(get_path(item, ["steps"])) for item in all_steps)
+        and any(path.parts[0] in computed for shape in shapes(data) for path in shape.paths)
+    )
 
 
 def _search_constraints(

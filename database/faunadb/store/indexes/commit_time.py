@@ -1,43 +1,195 @@
-"""The detection of indexed computed fields whose value depends on the time of the commit.
+"""The index entries and totals that only the commit of their transaction can compute.
 
-Such a field is computed with the time of the query's snapshot in place of each `TransactionTime`.
-Its entries and totals would be wrong if the query committed later (safety rule 51 in
-`docs/internals/safety.md`).
+A query does not know the timestamp of its commit. It sees provisional entries, which are computed
+with the time of its snapshot in place of each `TransactionTime`. A document is *pending* in an
+index if inserting the timestamp into those entries (`DeferredKey`) may not give the final ones:
 
-Note: the detection compares samples, so it is no proof. Code that only compares the time can give
-the same value for all of them.
+- A computed field of the index can read a `TransactionTime`.
+- The time is a term of a unique constraint, so the constraint must be checked with the timestamp.
+- A provisional entry has the same key as another entry, which holds the snapshot's time itself.
+
+The leader computes the entries of pending documents with the timestamp (`writes/pending.py`). See
+safety rule 52 in `docs/internals/safety.md`.
 """
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import takewhile
+from typing import Protocol
 
 import msgspec
 
 from faunadb.model.codec import encode_value
-from faunadb.model.schema import Document, IndexDefinition
-from faunadb.model.values import Value, resolved
-from faunadb.store.indexes.entries import IndexContext, get_path
-from faunadb.store.keyspace.mvcc import PLACEHOLDER
+from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition
+from faunadb.model.values import Fields, Time, Value, nested_values
+from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries, value_at
+from faunadb.store.indexes.totals import Increments, add_document
+from faunadb.store.keyspace.key_encoding import has_transaction_time
 
-# About 400 days, chosen so that the hour, minute and second differ too.
-TIME_PROBE_OFFSET_US = 34_587_197_123_457
+# What the work at the commit counts against the size limit of its transaction.
+DOCUMENT_BYTES = 512
+STEP_BYTES = 16
+
+FieldPath = tuple[str, ...]  # The empty path stands for all fields of a document.
 
 
-def time_dependent_index(
-    context: IndexContext, name: str, document: Document, value: Value
-) -> IndexDefinition | None:
-    """Return an index that covers a part of the field `name` that depends on the time, or None.
+class FieldEvaluator(Protocol):
+    """The evaluator of the indexed computed fields of one schema."""
 
-    `value` is that of the field for the buffered `document` at `context.now_us`.
+    def compute(
+        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
+    ) -> Value:
+        """Return the value of a field. See `Compute`."""
+
+    def compute_pending(
+        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
+    ) -> tuple[Value, int]:
+        """Return the value of a field and its steps, within the limits of the leader's commit.
+
+        Raises `invalid_request` if it exceeds them.
+        """
+
+    def inputs(self, coll: CollectionDefinition, name: str) -> Collection[FieldPath]:
+        """Return the paths outside which a field reads nothing, whatever the document holds."""
+
+
+class PendingDocument(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A written document whose entries or totals in `index` are computed at the commit.
+
+    - `data` is the encoded part of the document's fields that the index needs.
+    - `known` are the encoded values of the index's computed fields that cannot read the time.
+    - `ttl` is encoded too.
+    - `provisional` are the prefixes of the entries or totals that the query has seen.
+    """
+
+    coll: int
+    index: int
+    doc_id: int
+    data: bytes
+    known: bytes
+    ttl: bytes
+    original_ts: int | None
+    provisional: tuple[bytes, ...] = ()
+
+    def size_bytes(self, steps: int) -> int:
+        """Return what it counts against the size of its transaction if its fields take `steps`."""
+        own_bytes = len(self.data) + len(self.known) + sum(map(len, self.provisional))
+        return DOCUMENT_BYTES + own_bytes + STEP_BYTES * steps
+
+
+class Provisional(msgspec.Struct, frozen=True, gc=False):
+    """A pending document, and the means to withdraw its provisional writes when the query ends.
+
+    `stored` are those of its prefixes that the version before the query has too. `increments` is
+    empty unless the index holds totals.
+    """
+
+    document: PendingDocument
+    size_bytes: int
+    stored: Sequence[bytes]
+    increments: Increments
+
+
+def find_pending(
+    context: IndexContext,
+    evaluator: FieldEvaluator,
+    document: Document,
+    before: Mapping[bytes, Entry],
+    entries: Mapping[bytes, Entry],
+) -> Iterator[Provisional]:
+    """Yield a result for each index of `context.coll` in which a buffered version is pending.
+
+    `entries` are its entries, and `before` are those of the version before the query.
     """
     coll = context.coll
-    versions = [document]
-    if PLACEHOLDER in encode_value(document.data):
-        # A periodic value can be the same at both times. Its calculation fails for a value of
-        # another type, whereas a test for null has the same result.
-        data = {key: resolved(item, b"") for key, item in document.data.items()}
-        versions.append(msgspec.structs.replace(document, data=data))
-    for version in versions:
-        other = context.compute(coll, name, version, context.now_us + TIME_PROBE_OFFSET_US)
-        for index in coll.backing_indexes if value != other else ():
-            for rest in [path.parts[1:] for path in index.paths if path.parts[0] == name]:
-                if encode_value(get_path(value, rest)) != encode_value(get_path(other, rest)):
-                    return index
-    return None
+    ambiguous = {
+        key.index for prefix in before.keys() & entries.keys() if (key := entries[prefix].deferred)
+    }
+    for index in coll.maintained_by_id.values():
+        names = coll.computed_field_names.intersection([path.parts[0] for path in index.paths])
+        inputs = {name: evaluator.inputs(coll, name) for name in sorted(names)}
+        inputs = {
+            name: paths
+            for name, paths in inputs.items()
+            if has_transaction_time(_selected(document.data, paths))
+        }
+        if inputs or index.id in ambiguous or _needs_timestamp(context, index, document):
+            yield _provisional(context, evaluator, index, document, inputs, before=before)
+
+
+def _needs_timestamp(context: IndexContext, index: IndexDefinition, document: Document) -> bool:
+    """Return whether the time is a unique term, or shares an `mva` index with the snapshot's."""
+    if index.is_aggregate or not (index.unique or any(path.mva for path in index.paths)):
+        return False
+    computed = context.coll.computed_field_names
+    row = [value_at(context, p.parts, document) for p in index.paths if p.parts[0] not in computed]
+    return has_transaction_time(row) and (
+        index.unique or Time.from_micros(context.now_us) in nested_values(row)
+    )
+
+
+def _provisional(
+    context: IndexContext,
+    evaluator: FieldEvaluator,
+    index: IndexDefinition,
+    document: Document,
+    inputs: Mapping[str, Collection[FieldPath]],
+    *,
+    before: Mapping[bytes, Entry],
+) -> Provisional:
+    """Describe a pending document. `inputs` has the computed fields that can read the time."""
+    coll = context.coll
+    paths = [path for each in inputs.values() for path in each]
+    values: Fields = {}
+    steps = 0
+    for path in index.paths:
+        first = str(path.parts[0])
+        if first not in coll.computed_field_names:
+            names = takewhile(lambda part: type(part) is str, path.parts)
+            paths.append(tuple(map(str, names))[first == "data" :])
+        elif first in inputs and first not in values:
+            values[first], spent = evaluator.compute_pending(coll, first, document, context.now_us)
+            steps += spent
+        elif first not in values:
+            values[first] = context.compute(coll, first, document, context.now_us)
+    context = with_values(context, values)
+    increments: Increments = {}
+    if index.is_aggregate:
+        add_document(increments, context, index, document)
+    prefixes = tuple(
+        increments if index.is_aggregate else compute_entries(context, index, document)
+    )
+    pending = PendingDocument(
+        coll.id,
+        index.id,
+        document.id,
+        encode_value(_selected(document.data, paths)),
+        encode_value({name: value for name, value in values.items() if name not in inputs}),
+        encode_value(document.ttl),
+        document.original_ts,
+        prefixes,
+    )
+    context.meter.charge_decoding(pending.data + pending.known)
+    stored = [prefix for prefix in prefixes if prefix in before]
+    return Provisional(pending, pending.size_bytes(steps), stored, increments)
+
+
+def with_values(context: IndexContext, values: Fields) -> IndexContext:
+    """Return a context for one document whose computed fields have these `values`."""
+    return msgspec.structs.replace(context, compute=lambda _, name, *__: values[name])
+
+
+def _selected(data: Fields, paths: Collection[FieldPath]) -> Fields:
+    """Return the fields of `data` that `paths` lead through or into.
+
+    >>> _selected({"a": {"b": 1, "c": 2}, "d": [3], "e": 4}, [("a", "b"), ("d", "length")])
+    {'a': {'b': 1}, 'd': [3]}
+    """
+    if () in paths:
+        return data
+    selected: Fields = {}
+    for name in dict.fromkeys([path[0] for path in paths if path[0] in data]):
+        value = data[name]
+        if isinstance(value, dict):
+            value = _selected(value, [path[1:] for path in paths if path[0] == name])
+        selected[name] = value
+    return selected

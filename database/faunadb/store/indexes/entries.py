@@ -11,7 +11,8 @@ The entries of a text index are described in `text.py`, and marks in `marks.py`.
 
 The key of an entry that contains a `TransactionTime` is unknown until the transaction has a
 timestamp. The writing query sees the entry at a provisional key, based on its snapshot time. A
-`DeferredKey` holds the data needed to compute the final key.
+`DeferredKey` holds the data needed to compute the final key. `commit_time.py` lists the cases in
+which that is not enough.
 
 Note: an index can cover computed fields. The `Compute` callback must be pure and returns None if
 the field fails to evaluate. It receives the snapshot time in microseconds, which stands in for the
@@ -216,7 +217,7 @@ def compute_entries(
 
 def indexed_row(context: IndexContext, index: IndexDefinition, document: Document) -> list[Value]:
     """Return the values of `document` at `index.paths`."""
-    return [_value_at(context, path.parts, document) for path in index.paths]
+    return [value_at(context, path.parts, document) for path in index.paths]
 
 
 def entries_for(
@@ -389,7 +390,8 @@ def _distinct(values: list[Value]) -> list[Value]:
     return list({encode_value(keys.canonical(value)): value for value in values}.values())
 
 
-def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Document) -> Value:
+def value_at(context: IndexContext, path: tuple[str | int, ...], document: Document) -> Value:
+    """Return the value of a stored field, a computed field or the metadata of `document`."""
     first = path[0]
     rest = path[1:]
     if first in _META:

@@ -117,6 +117,7 @@ class Buffer:
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
         self.growth_bytes = 0  # The sum for the entries of `own`. It is 0 without increments.
+        self.reserved_bytes = 0  # Of the size limit, for what is not in `own`.
         self.is_audited = False  # True if a definition or secret has been written.
         self.schema_growth_bytes = 0  # The change that the writes make to `Schema.size_bytes`.
         self.is_staging = False  # True while definitions are being written for a staged schema.
@@ -345,7 +346,7 @@ class Buffer:
             if self._heads is not None:
                 self._heads.add(prefix[: keys.TERMS_HEAD_BYTES])
         self.bytes_written = size_bytes
-        logged = size_bytes + PAIR_BYTES * len(own) + self.growth_bytes
+        logged = size_bytes + PAIR_BYTES * len(own) + self.growth_bytes + self.reserved_bytes
         if logged > TRANSACTION_BYTES_MAX:
             raise TransactionTooLarge(
                 "invalid_request",
@@ -353,6 +354,12 @@ class Buffer:
                 f"limit {TRANSACTION_BYTES_MAX} bytes. Split it into batches. The command "
                 "`faunadb bulk` or `kubectl fauna bulk` does that for updates and deletes.",
             )
+
+    def prepare_scans(self) -> None:
+        """Keep the writes in order from now on, so that no later scan has to sort them at once."""
+        assert not self.own
+        self._order = SortedList()
+        self._heads = set()
 
     def discard_writes(self, prefixes: Iterable[bytes]) -> None:
         """Remove the buffered writes of `prefixes`."""

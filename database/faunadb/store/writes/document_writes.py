@@ -12,6 +12,7 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.model.schema import USER_COLLECTION_MIN, Document
 from faunadb.model.values import Fields, Time
+from faunadb.store.indexes.commit_time import Provisional
 from faunadb.store.indexes.entries import Entry
 from faunadb.store.indexes.totals import Increments
 from faunadb.store.keyspace import keys, mvcc
@@ -33,6 +34,7 @@ class WrittenDocument(msgspec.Struct):
     indexed: Document | None = None  # The decoded `base`, if it can have index entries.
     deleted: bool = False
     increments: Increments | None = None  # What the latest write added to the buffered totals.
+    pending: Sequence[Provisional] = ()  # The indexes in which the latest write is pending.
 
     def holds_entries(self, ts: int) -> bool:
         """Return True if `base` is live at `ts`, and no write of the query has replaced it."""
@@ -72,6 +74,12 @@ class WrittenDocument(msgspec.Struct):
             buffer_increments(buffer, earlier, undo=True)
         self.increments = increments
         buffer_increments(buffer, increments)
+
+    def replace_pending(self, buffer: Buffer, pending: Sequence[Provisional]) -> None:
+        """Replace `pending`, and its share of the size of the transaction."""
+        buffer.reserved_bytes -= sum([each.size_bytes for each in self.pending])
+        buffer.reserved_bytes += sum([each.size_bytes for each in pending])
+        self.pending = pending
 
 
 def name_replaced(

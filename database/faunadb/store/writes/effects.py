@@ -16,6 +16,7 @@ from itertools import accumulate, chain, islice
 import msgspec
 
 from faunadb.model.audit import AuditCharge
+from faunadb.store.indexes.commit_time import PendingDocument
 from faunadb.store.indexes.entries import DeferredKey
 from faunadb.store.keyspace.keys import SCHEMA, suffix
 from faunadb.store.keyspace.pairs import SortedPairs
@@ -37,6 +38,27 @@ class ReadSet(msgspec.Struct, frozen=True, array_like=True):
 
     points: frozenset[bytes] = frozenset()
     ranges: tuple[tuple[bytes, bytes], ...] = ()
+
+
+class Pending(msgspec.Struct, frozen=True, array_like=True):
+    """The part of a query's effects that its commit must complete (`pending.py`).
+
+    - `collections` are the IDs of the collections of `documents`.
+    - `writes` are the other writes to their indexes, each as (prefix, version, `growth_bytes`).
+    - `size_bytes` is what `documents` and `writes` count against the size of the transaction.
+    - `other_bytes` is what the rest of the effects counts.
+    """
+
+    documents: tuple[PendingDocument, ...]
+    collections: frozenset[int]
+    writes: tuple[tuple[bytes, bytes, int], ...]
+    size_bytes: int
+    other_bytes: int
+
+    def prefixes(self) -> list[bytes]:
+        """Return the prefixes that the commit will write, unless the time changes them."""
+        provisional = chain.from_iterable([document.provisional for document in self.documents])
+        return [*provisional, *[prefix for prefix, _, _ in self.writes]]
 
 
 class Effects(msgspec.Struct, frozen=True, array_like=True):
@@ -62,6 +84,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `reservable` are the collections and indexes that the caller may reserve. None means all.
     - `may_have_secret` is False if none of the `writes` is a key or a token.
     - `loaded` are complete pairs, as in `Transaction`. `stored_bytes` includes them.
+    - `pending` is set if the commit must compute index entries. No other field includes those.
     """
 
     base: tuple[int, int]
@@ -87,6 +110,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     reservable: frozenset[int] | None = None
     may_have_secret: bool = True
     loaded: tuple[tuple[bytes, bytes], ...] = ()
+    pending: Pending | None = None
 
     @property
     def base_index(self) -> int:
@@ -108,6 +132,7 @@ def seal(effects: Effects, ts: int) -> Writes:
 def _suffix(effects: Effects, ts: int) -> bytes:
     assert effects.valid_before is None or ts < effects.valid_before, "a version read has expired"
     assert not effects.increments, "an increment is not a version"
+    assert effects.pending is None, "index entries are missing"
     return suffix(ts)
 
 

@@ -94,24 +94,6 @@ def test_index_on_field_computed_from_transaction_time(one: Host) -> None:
     assert ["1"] == one.data("B.byDay(2).toArray().map(.id.toString())")
 
 
-def test_long_write_cannot_index_field_computed_from_transaction_time(one: Host) -> None:
-    """Its index entries would use the time at which evaluation began."""
-    one.data("""Collection.create({
-      name: "B",
-      computed_fields: { minute: { body: "(doc) => doc.at.minute" } },
-      indexes: { byMinute: { terms: [{ field: "minute" }] } }
-    })""")
-    refused = one.submit(query(f"{LONG}\nB.create({{ at: TransactionTime() }}).id"))
-    accepted = one.submit(query(f"{LONG}\nB.create({{ at: Time('2020-01-02T00:07:00Z') }}).id"))
-    one.cluster.pump()
-    run_workers(one)
-
-    (response,) = refused
-    assert isinstance(response, QueryResponse)
-    assert "transaction's time" in response.summary
-    assert data(accepted[0])
-
-
 def test_history_is_retained_for_running_query(one: Host) -> None:
     """A query can wait and run for ten minutes. No version that it may read is removed
     meanwhile.

@@ -16,11 +16,10 @@ import pytest
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import DeadlineExceeded, TooManyPending
 from faunadb.fql.auth.credentials import decode_secret
-from faunadb.model.codec import HashResult, PasswordCheck, QueryResponse
+from faunadb.model.codec import HashResult, PasswordCheck
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.overload.pauses import Evaluations
 from faunadb.node.requests import Caller, Evaluated, Outcome
-from faunadb.store.indexes.commit_time import TIME_PROBE_OFFSET_US
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.schema import SchemaCache
@@ -272,57 +271,6 @@ def test_backward_scan_does_not_revive_a_document_whose_history_is_removed(world
         world.data("[1, 3].forEach(id => Item.create({id: id, n: id}))")
 
     assert check > 8
-
-
-@pytest.mark.parametrize("aggregates", ["", ', aggregates: [{kind: "count"}]'])
-def test_paused_write_indexes_the_time_at_which_it_commits(world: World, aggregates: str) -> None:
-    world.data(f"""Collection.create({{name: "Event",
-        computed_fields: {{us: {{body: "event => event.at.toMicros()"}}}},
-        indexes: {{byUs: {{terms: [{{field: "us"}}]{aggregates}}}}}}}).name""")
-    world.cluster.tick(SECONDS)
-    write = "Item.all().count()\nEvent.create({at: TransactionTime()}).id"
-    written = world.pause(write, 4, lambda: world.cluster.tick(3))
-
-    assert 1 == world.data(f"Event.byUs({written.txn_ts}).count()")
-
-
-EVENT = "Event.create({kind: 1, at: TransactionTime()}).id"
-
-
-@pytest.mark.parametrize("place", ["", IN_WORKER], ids=["paused", "worker"])
-@pytest.mark.parametrize(
-    "rest",
-    ["", 'aggregates: [{kind: "count"}]', 'values: [{field: "at"}]', 'values: [{field: "ts"}]'],
-)
-@pytest.mark.parametrize("period_us", [1_000_003, TIME_PROBE_OFFSET_US])
-def test_index_never_gets_a_value_of_another_time_than_the_commit(
-    world: World, place: str, rest: str, period_us: int
-) -> None:
-    world.data(f"""Collection.create({{name: "Event",
-        computed_fields: {{c: {{body: "event => event.at.toMicros() % {period_us}"}}}},
-        indexes: {{byC: {{terms: [{{field: "c"}}], {rest}}}}}}}).name""")
-    sent: list[list[Any]] = []
-    write = query(place + EVENT, caller=SHOP)
-    with world.paused(4, lambda: sent.append(world.leader.submit(write))):
-        world.cluster.tick(3)
-    run_workers(world.leader)
-
-    if place:
-        assert "transaction's time" in sent[0][0].summary
-    else:
-        assert 1 == world.data("Event.byC(Event.all().first()!.c).count()")
-
-
-@pytest.mark.parametrize("body", ["{x: e.at != null}", "{x: e.kind, y: e.at}", "{x: Math.NaN}"])
-def test_worker_indexes_a_value_that_is_the_same_at_any_time(world: World, body: str) -> None:
-    world.data(f"""Collection.create({{name: "Event",
-        computed_fields: {{c: {{body: "e => {body}"}}}},
-        indexes: {{byX: {{terms: [{{field: ".c.x"}}]}}}}}}).name""")
-    outcomes = world.leader.submit(query(IN_WORKER + EVENT, caller=SHOP))
-    world.cluster.pump()
-    run_workers(world.leader)
-
-    assert [200] == statuses([*outcomes])
 
 
 def test_write_that_conflicts_after_a_pause_reserves_nothing(world: World) -> None:

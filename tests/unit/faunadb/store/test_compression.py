@@ -124,7 +124,7 @@ def test_event_loop_does_not_decompress_more_than_its_memory_limit(read: Any) ->
             harness.view().schema,
             snapshot_ts=harness.now_us,
             generate_id=harness.ids.generate,
-            computer=lambda _: harness.compute,
+            computer=harness.computer,
         )
         tracemalloc.start()
         try:
