@@ -87,7 +87,7 @@ class Admission(Admitter):
         query = call.query
         if self._workers.waiting_count and query.attempt == 1:
             expected_s = self._run_queue.costs.expected_s(query, call.shape) or 0.0
-            return self._workers.refusal(query) if expected_s >= ceiling_s(query) else None
+            return self._workers.refusal(query) if expected_s >= ceiling_s(call) else None
         return None
 
     def _charge(self, call: Call, rates: Sequence[tuple[int, int]]) -> TooManyPending | None:

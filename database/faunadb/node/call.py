@@ -74,7 +74,7 @@ class Call(msgspec.Struct, eq=False):
 
     # Evaluate, on the leader
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`
-    has_conflicted: bool = False  # after a pause; see `Leader._validate_paused`
+    has_conflicted: bool = False  # after a pause; see `Leader._repeat_paused`
     is_recorded: bool = False  # an earlier attempt has recorded that this request wrote nothing
     part: Evaluated | None = None  # of a build step; see `leader/index_builder.py`
 

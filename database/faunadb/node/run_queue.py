@@ -4,9 +4,8 @@ Thousands of evaluations can become ready at once: a read point releases all rea
 a new leader receives all writes that waited for it. Work runs immediately until the current batch
 has used its time slice. The rest waits for later batches, so that ticks and Raft messages are
 handled in between (safety rule 29 in `docs/internals/safety.md`). Waiting tenants get equal time.
-A call also waits while the paused evaluations of its group have taken all places, as a paused write
-does (`overload/pauses.py`). A read or write that would wait too long is refused
-(`overload/backlog.py`). Other work is never refused.
+A call that is expected to pause also waits for a place (`overload/places.py`). A read or write that
+would wait too long is refused (`overload/backlog.py`). Other work is never refused.
 
 Note: anything can happen while work waits, including the loss of leadership. Work must check its
 preconditions when it runs.
@@ -18,8 +17,8 @@ from functools import partial
 from faunadb.errors import Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
-from faunadb.node.overload.costs import WRITES, Costs, group_for, lane_of_kind
-from faunadb.node.overload.pauses import PLACES, SLICE_S, Evaluations
+from faunadb.node.overload.costs import Costs, lane_of_kind, routing_path
+from faunadb.node.overload.pauses import SLICE_S, Evaluations
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue, Path
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock
@@ -51,6 +50,7 @@ class RunQueue:
         self.backlog = Backlog("the event loop")
         self.costs = Costs()
         self.evaluations = Evaluations(clock, self.costs)
+        self._places = self.evaluations.places
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
 
@@ -86,7 +86,7 @@ class RunQueue:
         With `may_refuse`, a call can be refused instead, through its `done` in a later slice.
         """
         now_s = self._now_s
-        taken = self.evaluations.taken
+        awaited = self._places.awaited
         outer_until_s = self._until_s
         count = 0
         is_continuation = outer_until_s is not None and (len(calls) == 1 or type(calls) is _Turn)
@@ -101,9 +101,9 @@ class RunQueue:
                 for call in calls:
                     if at_s >= until_s:
                         break
-                    if not (taken and may_refuse and self._lacks_place(call)):
+                    if not (awaited and may_refuse and self._lacks_place(call)):
                         yield call
-                    elif type(calls) is _Turn and self.evaluations.is_full(calls.path[0]):
+                    elif type(calls) is _Turn and self._places.must_wait(calls.path):
                         break
                     else:
                         self.enqueue([call], resume)
@@ -129,28 +129,22 @@ class RunQueue:
         """Queue `work` without running it."""
         self._waiting.push(tenant, work)
 
-    def hold_writes(self, write: Call) -> Work:
-        """Let the writes of a group wait as if `write` had paused, until the result is called."""
-        group = group_for(write.query, WRITES)
-        self.evaluations.taken[group] += 1
-        return partial(self.evaluations.release, group)
-
     def next_slice(self) -> None:
         """Continue the paused evaluations, and run the waiting work that fits into a new slice."""
         self._left_s = SLICE_S
         if self.evaluations.paused:
             self.evaluations.take_turns(self._charge_if_contended)
         while self._left_s > 0 and self._has_ready():
-            path, work = self._waiting.pop(self.evaluations.is_full)
+            path, work = self._waiting.pop(self._places.awaited)
             before_s = self._left_s
             self._run(work)
             self._waiting.charge(path, before_s - self._left_s)
 
     def _has_ready(self) -> bool:
-        return self._waiting.count > 0 and self._waiting.has_ready(self.evaluations.is_full)
+        return self._waiting.count > 0 and self._waiting.has_ready(self._places.awaited)
 
     def _lacks_place(self, call: Call) -> bool:
-        return self.evaluations.is_full(self.costs.path(call, *self.costs.place(call))[0])
+        return self._places.must_wait(self.costs.path(call, *self.costs.place(call)))
 
     def _charge_if_contended(self, path: Path, seconds: float) -> None:
         """Let a turn delay the next calls of its tenant, unless no other work was waiting."""
@@ -171,7 +165,7 @@ class RunQueue:
             else:
                 lane = lane_of_kind(query)
                 tenant = query.tenant.path
-                path = group_for(query, lane), *tenant
+                path = routing_path(query, lane)
                 if self.costs.place(call)[0] is not lane:
                     # Admission watches the other lane, so such calls must not pile up in this one.
                     path += ("routing",)
@@ -200,7 +194,7 @@ class RunQueue:
     def _refuse_first_if_late(self, turn: _Turn, waited_s: float) -> bool:
         first = turn[0]
         # The paused evaluations of a group share its time, so each lasts for that many intervals.
-        expected_s = PLACES.get(turn.path[0].kind, 0) * self.backlog.interval_s(turn.lane)
+        expected_s = (self._places.taken_count(turn.path) + 1) * self.backlog.interval_s(turn.lane)
         spare_s = first.deadline_s - self._now_s() - expected_s
         if refusal := self.backlog.late_refusal(turn.lane, first.query, waited_s, spare_s):
             first.done(refusal)

@@ -3,9 +3,9 @@
 A `Leader` exists for one term. It evaluates a write at the tip (the applied state plus all later
 log entries). If that ends in one turn, no other write can intervene, so it appends the result
 without validation (safety rule 1). A longer evaluation pauses, and its result is validated (safety
-rule 51). A query that exceeds its budget there runs in a worker process instead. Its effects are
-validated too, and it is evaluated again on a conflict, by default up to five times in total. For
-those attempts it reserves what it has read, and conflicting writes wait (`reservations.py`).
+rule 51). A query that exceeds its budget there runs in a worker process, and is validated in the
+same way. No write waits for such a first attempt. After a conflict, a long write reserves what it
+has read and is evaluated again, and only the conflicting writes wait (`reservations.py`).
 
     write ─┬─ known request ID ─────────────► stored response, after ReadIndex
            ├─ at the tip ─┬─ no effects ────► response after ReadIndex (safety rule 4)
@@ -197,6 +197,7 @@ class Leader:
                 self._held.append(partial(self._write_in_turn, [write]))
             elif not self._handle_retry(write, now_us):
                 self._evaluate(write, now_us, write.query.attempts_max)
+        self.advance_reservations()  # The time between two reservations can be less than a tick.
 
     def _write_in_turn(self, writes: Sequence[Call]) -> None:
         """Resume writes that have waited."""
@@ -207,7 +208,7 @@ class Leader:
     ) -> None:
         """Make one attempt, at the tip if possible.
 
-        An attempt after a worker's conflict also starts here, but gets only one turn. The worker
+        An attempt after a `conflict` also starts here, but gets only one turn. The worker
         may have loaded the pages or found the dead ranges that made the query too slow.
         """
         try:
@@ -221,30 +222,27 @@ class Leader:
         outcome = self._tip.evaluate(write, ts, may_pause=conflict is None)
         if isinstance(outcome, Evaluation):
             self.proposals.close_entry()  # Validation finds only the writes of later entries.
-            attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
-            outcome.done = partial(self._validate_paused, attempt)
+            now_s = self._clock.monotonic_s()
+            is_pinned = (
+                write.query.attempt == 1
+            )  # A resent query needs a log entry (safety rule 5).
+            attempt = Attempt(write, attempts_left, now_s, is_pinned, is_on_loop=True)
+            outcome.done = partial(self._on_paused_result, attempt)
+        elif not isinstance(outcome, Evaluated):
+            self._on_failure(write, outcome, attempts_left, conflict)
+        elif self.reservations.is_active and self.reservations.hold(
+            write, outcome, ts, self._clock.monotonic_s()
+        ):
+            self.advance_reservations()
         else:
-            self._on_evaluated(write, outcome, ts, attempts_left, conflict)
+            evaluated = _with_retry_count(outcome, write.query.attempts_max - attempts_left)
+            self._check_and_propose(write, evaluated, ts)
 
-    def _on_evaluated(
-        self,
-        write: Call,
-        outcome: Evaluated | Failure,
-        ts: int,
-        attempts_left: int,
-        conflict: Conflict | None = None,
+    def _on_failure(
+        self, write: Call, outcome: Failure, attempts_left: int, conflict: Conflict | None = None
     ) -> None:
-        """Continue with the outcome of an evaluation at the tip, which is valid at `ts`."""
-        reservations = self.reservations
-        if isinstance(outcome, Evaluated):
-            if reservations.is_active and reservations.hold(
-                write, outcome, ts, self._clock.monotonic_s()
-            ):
-                self.advance_reservations()
-            else:
-                evaluated = _with_retry_count(outcome, write.query.attempts_max - attempts_left)
-                self._check_and_propose(write, evaluated, ts)
-        elif not isinstance(outcome, OverBudget):
+        """End a write whose evaluation at the tip has failed, or let it start again."""
+        if not isinstance(outcome, OverBudget):
             write.done(outcome)
         elif conflict is None and isinstance(outcome, NoPlace):
             self._run_queue.enqueue([write], self._write_in_turn)
@@ -256,7 +254,7 @@ class Leader:
                 done = partial(self._on_worker_result, attempt)
                 self._tip.evaluate_in_worker(write.query, ts, write.deadline_s, done)
             else:
-                reservations.request(attempt, conflict)
+                self.reservations.request(attempt, conflict)
                 self.advance_reservations()
 
     def _check_and_propose(self, write: Call, evaluated: Evaluated, ts: int) -> None:
@@ -438,7 +436,7 @@ class Leader:
         for write in decided.resumed:
             defer(partial(self._write_in_turn, [write]), write.query.tenant.path)
         for attempt in decided.started:
-            defer(partial(self._retry_in_worker, attempt), attempt.write.query.tenant.path)
+            defer(partial(self._retry, attempt), attempt.write.query.tenant.path)
         for write, error in decided.refused:
             write.done(error)
 
@@ -500,26 +498,43 @@ class Leader:
 
     # -------------------------------------------------------------- writes that have paused
 
-    def _validate_paused(self, attempt: Attempt, outcome: Evaluated | Failure) -> None:
-        """Commit a write after the reads and writes of its pauses, unless it conflicts."""
-        write = attempt.write
+    def _on_paused_result(self, attempt: Attempt, outcome: Evaluated | Failure) -> None:
         if self._is_staging:
-            self._held.append(partial(self._validate_paused, attempt, outcome))
-        elif self._resigned:
+            self._held.append(partial(self._on_paused_result, attempt, outcome))
+            return
+        write = attempt.write
+        self.reservations.release(write)
+        if self._resigned:
             self.write([write])
         elif self._core.transferring_to:
             write.done(NotLeader())
-        elif not self._handle_retry(write, now_us := self._cluster_clock.now_us()):
-            reads_count = _reads_during_staging(outcome) if isinstance(outcome, Evaluated) else 0
-            ts = self.timestamps.issue_after_gap(now_us, reads_count)
-            if not isinstance(outcome, Evaluated) or self._is_valid(outcome, ts):
-                self._on_evaluated(write, outcome, ts, attempt.attempts_left)
-            elif not write.has_conflicted:
-                # If it moved to a worker at once, its result would send the next write there.
-                write.has_conflicted = True
-                self._run_queue.enqueue([write], self._write_in_turn)
-            else:
-                self._on_evaluated(write, OverBudget("time"), ts, attempt.attempts_left)
+        elif isinstance(outcome, Evaluated):
+            self._validate(
+                attempt, outcome if write.query.tenant.is_trusted else _unreserved(outcome)
+            )
+        elif not self._handle_retry(write, self._cluster_clock.now_us()):
+            self._on_failure(write, outcome, attempt.attempts_left)
+        self.advance_reservations()
+
+    def _repeat_paused(self, attempt: Attempt, conflict: Conflict) -> bool:
+        """Let a paused write start again on the event loop, or return False if it needs a worker.
+
+        If only a reservation is in its way, it waits like a short write. After its first conflict,
+        it gets an attempt that counts as no retry. Only a trusted caller reserves for that attempt.
+        """
+        write = attempt.write
+        is_valid = self._is_valid(conflict.evaluated, conflict.ts)
+        now_s = self._clock.monotonic_s()
+        if is_valid and self.reservations.hold(write, conflict.evaluated, conflict.ts, now_s):
+            return True
+        if write.has_conflicted:
+            return False
+        write.has_conflicted = True
+        if write.query.tenant.is_trusted:
+            self.reservations.request(attempt, conflict)
+        else:
+            self._run_queue.enqueue([write], self._write_in_turn)
+        return True
 
     def _is_valid(self, evaluated: Evaluated, ts: int) -> bool:
         return self._tip.still_valid(evaluated, self.term) and not self._tip.expired(evaluated, ts)
@@ -576,6 +591,21 @@ class Leader:
         is_withheld = not isinstance(outcome, NotLeader) and self._permit.obstacle(self.role)
         done(withheld_acknowledgement() if is_withheld else outcome)
 
+    def _retry(self, attempt: Attempt) -> None:
+        """Start an attempt that `reservations` has let through."""
+        write = attempt.write
+        if self._is_staging:
+            self._held.append(partial(self._retry, attempt))
+        elif self._resigned:
+            write.done(NotLeader())
+        elif not attempt.is_on_loop:
+            self._retry_in_worker(attempt)
+        else:
+            self.write([write])
+            if not self._run_queue.evaluations.is_paused(write):
+                self.reservations.release(write)
+                self.advance_reservations()
+
     def _retry_in_worker(self, attempt: Attempt) -> None:
         """Start an attempt once every earlier write is applied, because workers cannot see the tip.
 
@@ -584,22 +614,17 @@ class Leader:
         """
         write = attempt.write
         done = partial(self._on_worker_result, attempt)
-        if self._is_staging:
-            self._held.append(partial(self._retry_in_worker, attempt))
-        elif self._resigned:
-            write.done(NotLeader())
-        else:
-            ts = self.timestamps.issue(self._cluster_clock.now_us())
-            start = partial(
-                self._tip.evaluate_in_worker,
-                write.query,
-                ts,
-                write.deadline_s,
-                done,
-                is_pinned=attempt.is_pinned,
-                after_conflict=True,
-            )
-            self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))
+        ts = self.timestamps.issue(self._cluster_clock.now_us())
+        start = partial(
+            self._tip.evaluate_in_worker,
+            write.query,
+            ts,
+            write.deadline_s,
+            done,
+            is_pinned=attempt.is_pinned,
+            after_conflict=True,
+        )
+        self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))
 
     def _on_worker_result(
         self, attempt: Attempt, outcome: Evaluated | FaunaError | NotLeader
@@ -620,14 +645,12 @@ class Leader:
         self.advance_reservations()
 
     def _validate(self, attempt: Attempt, outcome: Evaluated) -> None:
-        """Propose the result of a worker, or make another attempt if it has a conflict."""
+        """Propose the result of a long write, or make another attempt if it has a conflict."""
         write = attempt.write
-        attempts_left = attempt.attempts_left
         query = write.query
         now_us = self._cluster_clock.now_us()
         ts = self.timestamps.issue_after_gap(now_us, _reads_during_staging(outcome))
-        retries = query.attempts_max - attempts_left
-        conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s, ts)
+        retries = query.attempts_max - attempt.attempts_left
         if _is_request_id_expired(query, ts):
             write.done(DeadlineExceeded(WRITE_TOO_SLOW))
         elif self._handle_retry(write, now_us):
@@ -636,20 +659,28 @@ class Leader:
             self._check_and_propose(
                 write, _with_retry_count(outcome, retries), outcome.effects.snapshot_ts
             )
-        elif self.reservations.blocks(write, outcome, ts):
-            self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
-        elif self._is_valid(outcome, ts):
+        elif not self.reservations.blocks(write, outcome, ts) and self._is_valid(outcome, ts):
             if query.kind.yields_to_writes:
                 outcome = self._tip.without_overwritten(outcome)
             if outcome.effects.later_parts:
                 write, outcome = self._step_parts.split(write, outcome, self._on_worker_result)
             self._check_and_propose(write, _with_retry_count(outcome, retries), ts)
+        else:
+            conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s, ts)
+            if not (attempt.is_on_loop and self._repeat_paused(attempt, conflict)):
+                self._repeat_or_fail(attempt, conflict, now_us)
+
+    def _repeat_or_fail(self, attempt: Attempt, conflict: Conflict, now_us: int | None) -> None:
+        write = attempt.write
+        attempts_left = attempt.attempts_left
+        if self.reservations.blocks(write, conflict.evaluated, conflict.ts):
+            self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
-        elif self._tip.expired(outcome, ts):
+        elif self._tip.expired(conflict.evaluated, conflict.ts):
             write.done(Contended(EXPIRED))
         else:
-            write.done(Contended(CONTENDED.format(retries=retries)))
+            write.done(Contended(CONTENDED.format(retries=write.query.attempts_max - 1)))
 
     def _propose_alone(self, write: Call, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
@@ -730,7 +761,6 @@ class Leader:
 
         def finish(writes: Writes) -> None:
             self._memory.backlog.release(*share)
-            release_writes()
             if self._resigned:
                 write.done(NotLeader())
             else:
@@ -740,7 +770,6 @@ class Leader:
 
         self._is_staging = True
         self._memory.backlog.take(*share)
-        release_writes = self._run_queue.hold_writes(write)  # They keep their order in its queue.
         self._run_queue.defer(partial(self._stage_next, parts, [], finish))
 
     def _stage_next(
@@ -787,6 +816,12 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     response = evaluated.response
     response = msgspec.structs.replace(response, stats=response.stats.replace(old, new))
     return msgspec.structs.replace(evaluated, response=response)
+
+
+def _unreserved(evaluated: Evaluated) -> Evaluated:
+    """Return `evaluated` without the right to reserve anything."""
+    effects = msgspec.structs.replace(evaluated.effects, reservable=frozenset())
+    return msgspec.structs.replace(evaluated, effects=effects)
 
 
 def _cost(evaluated: Evaluated) -> WriteCost:

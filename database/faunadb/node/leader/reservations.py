@@ -1,6 +1,6 @@
 """Reservations, which let a long write commit while short ones keep changing what it reads.
 
-A long write runs in a worker and is validated afterwards, so a short write always wins against it.
+A long write pauses or runs in a worker, and is validated afterwards, so a short write always wins.
 After a conflict, the long write therefore reserves its read set for the next attempt. A write into
 that read set waits until the reservation ends, and is then evaluated again.
 
@@ -13,10 +13,11 @@ Turns go by arrival. A write whose turn would come too late is refused at once. 
 would give each turn to a write that times out, and the clients' retries would keep it alive.
 
 A user or a public key reserves only `Effects.reservable`, so that it cannot hold up the writes to
-documents that it may not change itself. Its turn comes after those of the other callers.
+documents that it may not change itself. Its turn comes after those of the other callers. For an
+attempt on the event loop, it reserves nothing.
 
 Invariants: no clock and no I/O. Times are monotonic seconds. Reservations affect only progress:
-every result from a worker is still validated (safety rule 1 in `docs/internals/safety.md`).
+every long write is still validated (safety rule 1 in `docs/internals/safety.md`).
 """
 
 from bisect import insort
@@ -66,15 +67,17 @@ _TOO_MANY_WAITING = (
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """One evaluation of a write in a worker. `attempts_left` includes this one.
+    """One evaluation of a long write. `attempts_left` includes this one.
 
     A pinned attempt reads at a fixed timestamp. It cannot conflict unless it turns out to write.
+    An attempt that `is_on_loop` pauses on the event loop, and any other runs in a worker.
     """
 
     write: Call
     attempts_left: int
     started_s: float
     is_pinned: bool = False
+    is_on_loop: bool = False
 
 
 class Conflict(msgspec.Struct, frozen=True):
@@ -96,7 +99,7 @@ class ReservationCounts:
 
 @dataclass(slots=True)
 class Decisions:
-    """The writes to evaluate again, the attempts to start in a worker, and the writes to fail."""
+    """The writes to evaluate again, the attempts to start, and the writes to fail."""
 
     resumed: list[Call] = field(default_factory=list)
     started: list[Attempt] = field(default_factory=list)
@@ -110,6 +113,7 @@ class _Reservation:
     number: int
     write: Call
     attempts_left: int
+    is_on_loop: bool
     duration_s: float  # that its attempt should take at most
     size_bytes: int
     reservable: frozenset[int] | None
@@ -347,7 +351,8 @@ class Reservations:
         self._counts.granted += 1
         wanted.hold_from(now_s, now_s)
         database.holders.append(wanted)
-        self._decided.started.append(Attempt(wanted.write, wanted.attempts_left, now_s))
+        attempt = Attempt(wanted.write, wanted.attempts_left, now_s, is_on_loop=wanted.is_on_loop)
+        self._decided.started.append(attempt)
 
     def _renew(
         self, database: _Database, own: _Reservation, wanted: _Reservation, attempt: Attempt
@@ -424,6 +429,7 @@ def _reservation(number: int, attempt: Attempt, conflict: Conflict) -> _Reservat
         number,
         attempt.write,
         attempt.attempts_left,
+        attempt.is_on_loop,
         duration_s=SLOWDOWN_MAX * conflict.duration_s,
         size_bytes=_waiting_bytes(reads) + sum(map(len, written)),
         reservable=effects.reservable,

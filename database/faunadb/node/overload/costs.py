@@ -21,24 +21,32 @@ CEILING_S = 0.35  # the work after which an evaluation starts again in a worker
 LIMITED_CEILING_S = 0.06  # for a caller with a restricted role, who may have many accounts
 GENERATION_S = 30.0  # An estimate expires after one or two of these without a measurement.
 GENERATION_ESTIMATES_MAX = 4096
-WRITES = "writes"
+RETRIES = "retries"  # the writes that are evaluated again after a conflict
+_ROOT_SECRET = (ROOT, 0)  # in the queues, so that it is not the ancestor of other callers
 
 
 class Group(NamedTuple):
-    """The writes, or the reads of one lane, of a top-level database and its descendants."""
+    """The reads or the writes of one lane, of a top-level database and its descendants."""
 
     kind: Lane | str
+    is_read_only: bool
     database: int
 
 
-def ceiling_s(query: Query) -> float:
-    """Return the work that an evaluation of `query` may do on the event loop."""
-    return LIMITED_CEILING_S if group_of(query.tenant.path) in LIMITED else CEILING_S
+def ceiling_s(call: Call) -> float:
+    """Return the work that an evaluation of `call` may do on the event loop."""
+    return LIMITED_CEILING_S if group_of(call.query.tenant.path) in LIMITED else CEILING_S
 
 
-def group_for(query: Query, kind: Lane | str) -> Group:
-    path = query.tenant.path
-    return Group(kind, path[0] if path else ROOT)
+def caller_path(query: Query) -> TenantPath:
+    """Return the part of a path in the queues that follows the `Group` and names the caller."""
+    return query.tenant.path or _ROOT_SECRET
+
+
+def routing_path(query: Query, lane: Lane) -> Path:
+    """Return the path in a `FairQueue` for a query that is not known to read or to write yet."""
+    caller = caller_path(query)
+    return Group(lane, is_read_only=True, database=caller[0]), *caller
 
 
 def lane_of_kind(query: Query) -> Lane:
@@ -101,17 +109,10 @@ class Costs:
         return lane, (*call.query.tenant.path, lane, id(call.shape))
 
     def path(self, call: Call, lane: Lane, branch: TenantPath) -> Path:
-        """Return the path in a `FairQueue` for a call that `place` has put into a branch.
-
-        It begins with the call's `Group`. Among writes, each lane gets equal time, and so do the
-        shapes without an estimate. The short writes that have waited for a long one therefore
-        precede the next long one.
-        """
-        if call.is_read_only:
-            return group_for(call.query, lane), *branch
-        if self.expected_s(call.query, call.shape) is None:
-            return group_for(call.query, WRITES), "unknown", *branch, id(call.shape)
-        return group_for(call.query, WRITES), lane, *branch
+        """Return the path in a `FairQueue` for a call that `place` has put into a branch."""
+        caller = caller_path(call.query)
+        group = Group(RETRIES if call.has_conflicted else lane, call.is_read_only, caller[0])
+        return group, *caller, *branch[len(call.query.tenant.path) :]
 
     def _begin_generation(self) -> None:
         self._older = self._recent

@@ -10,8 +10,7 @@ others across a check, nor iterate over such state.
 """
 
 import math
-from collections import Counter
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any, Generic, NoReturn, TypeVar, TypeVarTuple, cast
 
@@ -20,8 +19,8 @@ from greenlet import getcurrent, greenlet
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.call import Call
-from faunadb.node.overload.backlog import Lane
-from faunadb.node.overload.costs import WRITES, Costs, Group, ceiling_s
+from faunadb.node.overload.costs import Costs, ceiling_s
+from faunadb.node.overload.places import Places
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.tenants.fair_queue import FairQueue, Path
 from faunadb.ports import Clock
@@ -30,10 +29,6 @@ from faunadb.store.keyspace.ports import Reader
 SLICE_S = 0.01  # the time for one kind of work in an iteration of the event loop
 FIRST_TURN_S = 0.005
 TURN_S = 0.002
-# The paused evaluations that a group may have. When it has that many, its other calls wait.
-PLACES: dict[Hashable, int] = {WRITES: 1, Lane.MODERATE: 4, Lane.COSTLY: 4}
-OTHER_PLACES = 8  # These groups never wait, because their calls are not expected to pause.
-PAUSED_MAX = 128  # Further evaluations move to a worker.
 PAUSED_BYTES_MAX = 16 * 1024 * 1024
 PAUSE_FRAMES = 30  # of the stack, which is about twice what a pause needs
 _TOO_SLOW = (
@@ -187,7 +182,7 @@ class Evaluations:
     """Starts the evaluations of one member, and gives turns to those that have `paused`.
 
     `now_s` is the clock that ends turns. `memory_bytes` returns the memory of the process. Without
-    it, a query has no reserve of steps. `taken` counts the places of each group that are in use.
+    it, a query has no reserve of steps.
     """
 
     def __init__(self, clock: Clock, costs: Costs) -> None:
@@ -196,7 +191,7 @@ class Evaluations:
         self.now_s = clock.monotonic_s
         self.memory_bytes: Callable[[], int] | None = None
         self.paused: list[Evaluation[Any]] = []
-        self.taken = Counter[Group]()
+        self.places = Places()
         self.pauses_total = 0
         self._turns = FairQueue[Evaluation[Any]]()
         self._idle: greenlet | None = None
@@ -217,8 +212,8 @@ class Evaluations:
         outcome = evaluation.switch(evaluation, work, arguments)
         if outcome is evaluation:
             evaluation.path = self.costs.path(call, *self.costs.place(call))
-            may_pause &= len(self.paused) < PAUSED_MAX
-            if may_pause and self._has_place(evaluation.path[0]):
+            may_pause &= self.places.has_share(call.query)
+            if may_pause and self.places.is_free(call.query, evaluation.path):
                 self._add(evaluation)
                 return outcome
             call.lacked_place |= may_pause
@@ -227,15 +222,8 @@ class Evaluations:
         self._idle = evaluation.stack
         return outcome
 
-    def is_full(self, group: Hashable) -> bool:
-        """Return whether the calls of a group must wait for a paused evaluation to end."""
-        return isinstance(group, Group) and group.kind in PLACES and not self._has_place(group)
-
-    def release(self, group: Group) -> None:
-        """Free a place that was added to `taken`."""
-        self.taken[group] -= 1
-        if not self.taken[group]:
-            del self.taken[group]
+    def is_paused(self, call: Call) -> bool:
+        return any(evaluation.call is call for evaluation in self.paused)
 
     def take_turns(self, charge: Callable[[Path, float], None]) -> None:
         """Continue the paused evaluations, and `charge` each turn to its path.
@@ -270,21 +258,18 @@ class Evaluations:
             evaluation.switch()
             self._remove(evaluation)
 
-    def _has_place(self, group: Group) -> bool:
-        return self.taken[group] < PLACES.get(group.kind, OTHER_PLACES)
-
     def _add(self, evaluation: Evaluation[Any]) -> None:
-        evaluation.ceiling_s = ceiling_s(evaluation.call.query)
+        evaluation.ceiling_s = ceiling_s(evaluation.call)
         if not self.paused:
             self._idle_since_s = self.now_s()
         self.paused.append(evaluation)
-        self.taken[evaluation.path[0]] += 1
+        self.places.take(evaluation.call.query, evaluation.path)
         self._turns.push(evaluation.path, evaluation)
         self.pauses_total += 1
 
     def _remove(self, evaluation: Evaluation[Any]) -> None:
         self.paused.remove(evaluation)
-        self.release(evaluation.path[0])
+        self.places.release(evaluation.call.query, evaluation.path)
         self._idle = evaluation.stack
         if not self.paused:
             self._turns = FairQueue()

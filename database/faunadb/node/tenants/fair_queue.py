@@ -6,7 +6,7 @@ sending one long item at a time gains nothing. The items of one tenant stay in o
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Hashable
+from collections.abc import Collection, Hashable
 from typing import Any, Generic, TypeVar
 
 QUANTUM_S = 0.005
@@ -22,6 +22,13 @@ class _Node(Generic[T]):
         self.items: deque[T] = deque()
         self.credit_s = QUANTUM_S
         self.count = 0  # of its items and those of its descendants
+
+    def has_ready(self, path: Path, skipped: Collection[Path]) -> bool:
+        """Return whether this node, which is at `path`, has an item outside the `skipped` nodes."""
+        if not self.count or path in skipped:
+            return False
+        children = self.children.items()
+        return not children or any(each.has_ready((*path, key), skipped) for key, each in children)
 
 
 class FairQueue(Generic[T]):
@@ -50,18 +57,19 @@ class FairQueue(Generic[T]):
             node.items.append(item)
         self.count += 1
 
-    def has_ready(self, is_skipped: Callable[[Hashable], bool]) -> bool:
+    def has_ready(self, skipped: Collection[Path]) -> bool:
         """Return whether `pop` would find an item."""
-        children = self._top.children.items()
-        return any(child.count and not is_skipped(name) for name, child in children)
+        if not skipped:
+            return self.count > 0
+        return any(each.has_ready((key,), skipped) for key, each in self._top.children.items())
 
-    def pop(self, is_skipped: Callable[[Hashable], bool] = lambda _: False) -> tuple[Path, T]:
-        """Remove and return the next item and its path, whose first name must not be skipped."""
+    def pop(self, skipped: Collection[Path] = ()) -> tuple[Path, T]:
+        """Remove the next item whose path begins with none of `skipped`. Return path and item."""
         node = self._top
         path: list[Hashable] = []
         while node.children:
             name, child = next(iter(node.children.items()))
-            if node is self._top and is_skipped(name):
+            if skipped and child.count and not child.has_ready((*path, name), skipped):
                 node.children.move_to_end(name)
             elif child.credit_s <= 0:
                 child.credit_s += QUANTUM_S

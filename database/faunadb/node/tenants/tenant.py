@@ -38,6 +38,11 @@ class Tenant(msgspec.Struct, frozen=True, gc=False, array_like=True):
             return self.path[-2] if self.path[-2] >= 0 else self.path[-3]
         return None if self.path else ROOT
 
+    @property
+    def is_trusted(self) -> bool:
+        """Whether the request is known to have a built-in role, and not to be a login."""
+        return self.database is not None and not group_of(self.path)
+
 
 ROOT_TENANT = Tenant()
 UNVERIFIED = Tenant((-1,))  # all requests whose secret this member has not verified

@@ -1,114 +1,19 @@
-"""Queries of up to 350 ms, which take turns on the event loop (safety rules 29 and 51).
-
-Each created or scanned document takes a fixed amount of virtual CPU time.
-"""
+"""Queries of up to 350 ms, which take turns on the event loop (safety rules 29 and 51)."""
 
 from collections import Counter
-from typing import Any
 
 import pytest
 
 from faunadb.errors import Overloaded
-from faunadb.fql.auth.credentials import decode_secret
-from faunadb.node.overload import pauses
 from faunadb.node.overload.costs import CEILING_S, LIMITED_CEILING_S
-from faunadb.node.overload.pauses import OTHER_PLACES, PAUSED_BYTES_MAX, SLICE_S
-from faunadb.node.query import metered_reader
-from faunadb.node.requests import Caller, Outcome
+from faunadb.node.overload.pauses import FIRST_TURN_S, PAUSED_BYTES_MAX, SLICE_S
+from faunadb.node.overload.places import CALLER_PLACES
+from faunadb.node.requests import Caller
 from faunadb.node.tenants.fair_queue import FairQueue
-from faunadb.store import rows
-from faunadb.store.row_blocks import DocumentBlock
-from faunadb.store.transaction import QueryView
-from support.node import Cluster
+from faunadb.node.tenants.shares import Shares
 from support.node.cluster import query
-from support.node.helpers import SECONDS, statuses, value
-
-DOCUMENT_S = 0.001
-INVOICE = """let shop = Shop.byId(1)!
-shop.update({next: shop.next + 1})
-Array.sequence(0, %d).forEach(n => Line.create({invoice: shop.next}))
-shop.next"""
-SUM = "Item.all().take(%d).fold(0, (sum, item) => sum + item.n)"
-SMALL = "Shop.byId(1)!.id"
-VISIT = "Shop.byId(1)!.update({visited: true}).next"
-
-
-class World:
-    """Three members, each of which gets `share` of a CPU."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.cluster = Cluster(3)
-        self.share = 1.0
-        self.cpu_s = 0.0
-        for host in self.cluster.hosts:
-            host.state.run_queue.evaluations.memory_bytes = lambda: 0
-            monkeypatch.setattr(host.clock, "cpu_s", lambda: self.cpu_s)
-        self.leader = leader = self.cluster.elect()
-        leader.data('["Shop", "Line", "Item"].forEach(name => Collection.create({name: name}))')
-        leader.data("Shop.create({id: 1, next: 0})")
-        leader.data("Set.sequence(0, 400).forEach(id => Item.create({id: id, n: 1}))")
-        leader.data("""Role.create({name: "user", membership: {resource: "Item"}, privileges:
-            ["Shop", "Line", "Item"].map(name =>
-              {resource: name, actions: {read: true, write: true, create: true}})})""")
-        self._charge_documents(monkeypatch)
-
-    def _charge_documents(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        put = QueryView.put
-        read = DocumentBlock.read
-
-        def slow_put(*arguments: Any, **options: Any) -> Any:
-            self._work()
-            return put(*arguments, **options)
-
-        def slow_read(block: DocumentBlock, end: int) -> None:
-            for _ in range(block.read_count, end):
-                self._work()
-            read(block, end)
-
-        monkeypatch.setattr(QueryView, "put", slow_put)
-        monkeypatch.setattr(DocumentBlock, "read", slow_read)
-        # A real block takes about as long as one of these documents.
-        monkeypatch.setattr(metered_reader, "BLOCK_BYTES_ON_LOOP", 128)
-        monkeypatch.setattr(rows, "FIRST_BLOCK_ROWS", 1)
-
-    def _work(self) -> None:
-        self.cpu_s += DOCUMENT_S
-        self.cluster.now_s += DOCUMENT_S / self.share
-
-    def user(self, number: int) -> Caller:
-        secret = self.leader.data(f"Token.create({{document: Item({number})}}).secret")
-        return Caller("", claim=decode_secret(secret))
-
-    def finish(self, sent: list[list[Outcome]]) -> list[Outcome]:
-        for _ in range(10 * SECONDS):
-            if not all(sent):
-                self.cluster.tick()
-        return [outcome for (outcome,) in sent]
-
-    def iterate(self) -> float:
-        """Run one iteration of each member's event loop, and return the time that they took."""
-        began_s = self.cluster.now_s
-        for host in self.cluster.hosts:
-            host.deliver()
-            host.sync()
-            host.member.end_batch()
-        return self.cluster.now_s - began_s
-
-    def latency_s(self, text: str, **options: Any) -> float:
-        """Send a query to the leader, and return the time until it has succeeded."""
-        began_s = self.cluster.now_s
-        outcomes = self.leader.submit(query(text, **options))
-        while not outcomes:
-            self.iterate()
-        assert [200] == statuses([*outcomes])
-        return self.cluster.now_s - began_s
-
-    def send(self, text: str, count: int, **options: Any) -> list[list[Outcome]]:
-        return self.leader.submit_all([query(text, **options) for _ in range(count)])
-
-    def evaluations(self, word: str) -> int:
-        shapes = self.leader.engine.totals.snapshot(()).values()
-        return sum(shape.evaluations for shape in shapes if word in shape.query)
+from support.node.helpers import statuses, value
+from support.node.timed_world import DOCUMENT_S, INVOICE, LINES, SMALL, SUM, VISIT, World
 
 
 @pytest.fixture
@@ -117,25 +22,28 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
 
 
 @pytest.mark.parametrize("share", [1, 0.25])
-@pytest.mark.parametrize(("lines", "is_user"), [(10, False), (250, False), (50, True)])
-def test_contended_write_is_evaluated_once(
+@pytest.mark.parametrize(("lines", "is_user"), [(20, False), (250, False), (50, True)])
+def test_contended_write_is_evaluated_at_most_twice(
     world: World, lines: int, share: float, is_user: bool
 ) -> None:
     options = {"caller": world.user(1) if is_user else Caller(), "timeout_ms": 60_000}
+    world.latency_s(INVOICE % lines, **options)
+    before = world.evaluations("invoice")
     world.share = share
     sent = [host.submit(query(INVOICE % lines, **options)) for host in world.cluster.hosts * 2]
 
-    assert set(range(1, 7)) == set(map(value, world.finish(sent)))
-    assert 6 == world.evaluations("invoice")
+    assert set(range(2, 8)) == set(map(value, world.finish(sent)))
+    assert 6 < world.evaluations("invoice") - before <= 2 * 6
 
 
-def test_writes_of_many_users_are_evaluated_once(world: World) -> None:
+def test_contended_writes_of_many_users_take_twice_their_time(world: World) -> None:
     users = [world.user(number) for number in range(40)]
-    world.share = 0.25
+    world.cpu_s = 0.0
     sent = [world.leader.submit(query(INVOICE % 25, caller=user)) for user in users]
 
     assert [200] * 40 == statuses([*world.finish(sent)])
-    assert 40 == world.evaluations("invoice")
+    assert world.pauses_total > 40
+    assert world.cpu_s <= 40 * (2 * 26 * DOCUMENT_S + FIRST_TURN_S)
 
 
 @pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
@@ -205,7 +113,8 @@ def test_small_write_waits_for_one_long_write(world: World, has_new_shapes: bool
     while not all(sent):
         latencies_s.append(world.latency_s(VISIT))
 
-    assert max(latencies_s) <= 0.13
+    # The write that has reserved the shop shares the CPU with the first attempts of the others.
+    assert max(latencies_s) <= 2 * 0.1 + SLICE_S
     assert [200] * 6 == statuses([*world.finish(sent)])
 
 
@@ -277,10 +186,8 @@ def test_waiting_writes_move_to_the_next_leader(world: World) -> None:
 
 
 @pytest.mark.parametrize("paused_max", [3, 64])
-def test_paused_evaluations_are_bounded(
-    world: World, monkeypatch: pytest.MonkeyPatch, paused_max: int
-) -> None:
-    monkeypatch.setattr(pauses, "PAUSED_MAX", paused_max)
+def test_paused_evaluations_are_bounded(world: World, paused_max: int) -> None:
+    world.leader.state.run_queue.evaluations.places._shares = Shares(paused_max)
     sent = world.send(SUM % 100, 20)
     counts = []
     while not all(sent):
@@ -289,14 +196,12 @@ def test_paused_evaluations_are_bounded(
         if world.leader.workers.jobs:
             world.leader.workers.evaluate()()
 
-    assert min(paused_max, OTHER_PLACES) <= max(counts) <= min(paused_max, OTHER_PLACES + 4)
+    assert min(paused_max, CALLER_PLACES) <= max(counts) <= min(paused_max, 2 * CALLER_PLACES)
     assert [100] * 20 == [value(outcome) for (outcome,) in sent]
 
 
-def test_small_write_does_not_wait_for_a_member_that_is_full_of_paused_reads(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(pauses, "PAUSED_MAX", 2)
+def test_small_write_does_not_wait_for_a_member_that_is_full_of_paused_reads(world: World) -> None:
+    world.leader.state.run_queue.evaluations.places._shares = Shares(2)
     sent = world.send(SUM % 250, 2)
     world.iterate()
 
@@ -347,7 +252,7 @@ def test_tenant_with_one_long_item_at_a_time_gets_an_equal_share() -> None:
     assert pytest.approx(spent_ms[1], rel=0.1) == spent_ms[2]
 
 
-@pytest.mark.parametrize("text", [SUM % 50, INVOICE % 100], ids=["read", "write"])
+@pytest.mark.parametrize("text", [SUM % 50, LINES % 50], ids=["read", "write"])
 def test_query_that_would_time_out_in_its_turns_is_refused(world: World, text: str) -> None:
     world.share = 0.25
     world.latency_s(text)

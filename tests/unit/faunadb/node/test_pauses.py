@@ -127,11 +127,8 @@ class World:
             self.reset()
 
     def in_worker(self, text: str) -> None:
-        """Commit a write that a paused one cannot hold back, as that of a worker."""
-        taken = self.evaluations.taken.copy()
-        self.evaluations.taken.clear()
+        """Commit a write that is evaluated in a worker."""
         outcomes = self.leader.submit(query(IN_WORKER + text, caller=SHOP))
-        self.evaluations.taken.update(taken)
         run_workers(self.leader)
         assert [200] == statuses([*outcomes])
 
@@ -273,7 +270,7 @@ def test_backward_scan_does_not_revive_a_document_whose_history_is_removed(world
     assert check > 8
 
 
-def test_write_that_conflicts_after_a_pause_reserves_nothing(world: World) -> None:
+def test_second_attempt_that_needs_a_worker_gives_up_its_reservation(world: World) -> None:
     world.data('Item.create({id: 0, ttl: Time.now().add(1, "second")}).id')
     text = (
         f"if (!Item.byId(0).exists()) {{ {IN_WORKER} }}\nItem.all().includes(0)\nTotal.create({{}})"
@@ -282,7 +279,8 @@ def test_write_that_conflicts_after_a_pause_reserves_nothing(world: World) -> No
         world.cluster.tick(2 * SECONDS)
 
     assert 1 == len(world.leader.workers.jobs)
-    assert 0 == world.leader.member.leadership.reservation_counts.granted
+    assert 1 == world.leader.member.leadership.reservation_counts.granted
+    assert 1 == world.data("Item.create({n: 1}).n")
 
 
 def test_scan_that_times_out_in_any_pause_reads_no_further(world: World) -> None:
@@ -533,10 +531,7 @@ def test_paused_write_is_not_applied_after_its_retry(world: World) -> None:
     request_id = request(world.leader)
 
     def retry() -> None:
-        taken = world.evaluations.taken.copy()
-        world.evaluations.taken.clear()
         world.leader.data(COPY, caller=world.key, request=request_id, attempt=2)
-        world.evaluations.taken.update(taken)
 
     assert 15 == value(world.pause(COPY, 4, retry, request=request_id))
     assert 1 == world.data("Total.all().count()")
