@@ -68,7 +68,7 @@ from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
 from faunadb.server.storage.manager import StorageManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
 from faunadb.server.time_keeper import TimeKeeper, current_boot_id
-from faunadb.syscalls import cpu_time_s
+from faunadb.syscalls import cpu_time_s, trim_heap
 
 TRANSFER_TIMEOUT_S = 1.0
 POLL_S = 0.005
@@ -161,6 +161,7 @@ class RunningMember:
         )
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.evaluations.memory_bytes = anonymous_bytes
+        self.state.run_queue.evaluations.release_memory = trim_heap
         check = GrowthCollector().check
         self.driver = MemberDriver(
             member, clock, self.fatal, time.thread_time, pipeline, check_memory=check

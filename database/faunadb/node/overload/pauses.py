@@ -29,7 +29,10 @@ from faunadb.store.keyspace.ports import Reader
 SLICE_S = 0.01  # the time for one kind of work in an iteration of the event loop
 FIRST_TURN_S = 0.005
 TURN_S = 0.002
+# The growth of the whole process since no evaluation was paused. Their own memory cannot be
+# measured, because the process does not grow when they reuse what other work has freed.
 PAUSED_BYTES_MAX = 16 * 1024 * 1024
+UNRELEASED_BYTES_MAX = PAUSED_BYTES_MAX // 4  # of that growth, when the next measurement begins
 PAUSE_FRAMES = 30  # of the stack, which is about twice what a pause needs
 _TOO_SLOW = (
     "The query did not finish within its timeout. Nothing was applied. Process less data per "
@@ -182,7 +185,7 @@ class Evaluations:
     """Starts the evaluations of one member, and gives turns to those that have `paused`.
 
     `now_s` is the clock that ends turns. `memory_bytes` returns the memory of the process. Without
-    it, a query has no reserve of steps.
+    it, a query has no reserve of steps. `release_memory` returns free memory to the system.
     """
 
     def __init__(self, clock: Clock, costs: Costs) -> None:
@@ -190,12 +193,14 @@ class Evaluations:
         self.costs = costs
         self.now_s = clock.monotonic_s
         self.memory_bytes: Callable[[], int] | None = None
+        self.release_memory: Callable[[], None] = lambda: None
         self.paused: list[Evaluation[Any]] = []
         self.places = Places()
         self.pauses_total = 0
         self._turns = FairQueue[Evaluation[Any]]()
         self._idle: greenlet | None = None
         self._idle_since_s = 0.0  # the end of the last turn
+        self._base_bytes = 0  # the memory of the process when the first evaluation paused
 
     def start(
         self,
@@ -213,6 +218,7 @@ class Evaluations:
         if outcome is evaluation:
             evaluation.path = self.costs.path(call, *self.costs.place(call))
             may_pause &= self.places.has_share(call.query)
+            may_pause &= not (self.paused and self._growth_bytes() > PAUSED_BYTES_MAX)
             if may_pause and self.places.is_free(call.query, evaluation.path):
                 self._add(evaluation)
                 return outcome
@@ -229,9 +235,16 @@ class Evaluations:
         """Continue the paused evaluations, and `charge` each turn to its path.
 
         They get one turn, or as much time as other work has had since their last one. A paused
-        write therefore ends soon even if the member is saturated.
+        write therefore ends soon even if the member is saturated. While they exceed their memory,
+        the largest moves to a worker instead. The last one has its own limit (`Budget.refill`).
         """
         self._stop_overdue()
+        if len(self.paused) > 1 and self._exceeds_memory():
+            largest = max(self.paused, key=lambda each: each.size_bytes)
+            largest.stop = OverBudget("memory")
+            self._take_turn(largest)
+            self.release_memory()
+            return
         now_s = self.now_s()
         until_s = now_s + min(now_s - self._idle_since_s, SLICE_S)
         while self.paused:
@@ -261,6 +274,7 @@ class Evaluations:
     def _add(self, evaluation: Evaluation[Any]) -> None:
         evaluation.ceiling_s = ceiling_s(evaluation.call)
         if not self.paused:
+            self._reset_growth()
             self._idle_since_s = self.now_s()
         self.paused.append(evaluation)
         self.places.take(evaluation.call.query, evaluation.path)
@@ -274,11 +288,27 @@ class Evaluations:
         if not self.paused:
             self._turns = FairQueue()
 
+    def _growth_bytes(self) -> int:
+        return self.memory_bytes() - self._base_bytes if self.memory_bytes else 0
+
+    def _reset_growth(self) -> None:
+        """Measure from the current size. Free memory in it would let the growth accumulate."""
+        growth_bytes = self._growth_bytes()
+        if growth_bytes > UNRELEASED_BYTES_MAX:
+            self.release_memory()
+            self._base_bytes += self._growth_bytes()
+        elif growth_bytes < 0:
+            self._base_bytes += growth_bytes
+
+    def _exceeds_memory(self) -> bool:
+        if self._growth_bytes() <= PAUSED_BYTES_MAX:
+            return False
+        self.release_memory()
+        return self._growth_bytes() > PAUSED_BYTES_MAX
+
     def _stop_overdue(self) -> None:
         """End the evaluations that must not continue, without waiting for their turns."""
         now_s = self.clock.monotonic_s()
-        if sum([each.size_bytes for each in self.paused]) > PAUSED_BYTES_MAX:
-            max(self.paused, key=lambda each: each.size_bytes).stop = OverBudget("memory")
         for evaluation in list(self.paused):
             if evaluation.call.is_cancelled:
                 evaluation.stop = DeadlineExceeded(CANCELLED)

@@ -1,0 +1,81 @@
+"""The memory of paused queries, on a member in a cgroup with the smallest supported limit."""
+
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+
+import pytest
+
+from faunadb.node.overload.pauses import PAUSED_BYTES_MAX
+from faunadb.server.process.memory import LIMIT_BYTES_MIN, MIB, anonymous_bytes
+from support.process.cluster import MemberProcess, cluster
+from support.process.markers import needs_root
+from support.process.memory_limit import memory_limit
+
+pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
+EVALUATION_BYTES_MAX = 32 * MIB  # of the one query that does not count as paused
+DATABASES = 8
+CLIENTS = 96
+SPIN = "Set.sequence(0, 10000000).forEach(n => n)"
+# Python keeps small objects in its own arenas, and takes large ones from the C library.
+VALUES = {
+    "numbers": "Array.sequence(0, 150).map(n => Array.sequence(1000 + n, 4000))",
+    "short strings": "Array.sequence(0, 15000).map(n => ['x'.padEnd(400), 'y'.padEnd(400)])",
+    "long strings": "Array.sequence(0, 150).map(n => 'x'.padEnd(100000 + n))",
+}
+
+
+def public_key(member: MemberProcess, name: str) -> str:
+    """Return a key without any privilege, of a new database."""
+    assert member.query(f"Database.create({{name: '{name}'}}).name").data
+    secret = member.query(f"Key.create({{role: 'admin', database: '{name}'}}).secret").data
+    admin = {"authorization": f"Bearer {secret}"}
+    assert member.query("Role.create({name: 'visitor'}).name", headers=admin).data
+    return str(member.query("Key.create({role: 'visitor'}).secret", headers=admin).data)
+
+
+def peak_bytes(member: MemberProcess, secrets: list[str], value: str, pauses_count: int) -> int:
+    """Keep `value` in long queries until that many have paused. Return the member's peak memory.
+
+    Each query has a new shape, which leaves long-lived objects between those of the value.
+    """
+    numbers = count()
+    statuses = Counter[int]()
+    is_done = False
+
+    def visit(secret: str) -> None:
+        headers = {"authorization": f"Bearer {secret}", "x-query-timeout-ms": "3000"}
+        while not is_done:
+            text = f"let a = {value}\nlet v{next(numbers)} = 0\n{SPIN}\na.length"
+            statuses[member.query(text, 60, headers).status] += 1
+            time.sleep(0.02)
+
+    goal = member.metric("faunadb_evaluation_pauses_total") + pauses_count
+    peak = 0
+    with ThreadPoolExecutor(CLIENTS) as clients:
+        visits = [clients.submit(visit, secrets[n % DATABASES]) for n in range(CLIENTS)]
+        try:
+            while member.metric("faunadb_evaluation_pauses_total") < goal:
+                assert not any(each.done() and each.result() for each in visits)
+                assert statuses.total() < 50 * pauses_count, "the queries do not pause"
+                for _ in range(50):
+                    peak = max(peak, anonymous_bytes(member.pid))
+                    time.sleep(0.01)
+        finally:
+            is_done = True
+    assert set(statuses) <= {429, 440}
+    return peak
+
+
+@pytest.mark.parametrize("kind", VALUES)
+def test_paused_queries_keep_their_memory_limit(kind: str) -> None:
+    with memory_limit(LIMIT_BYTES_MIN) as limit, cluster(1, programs={1: limit.program}) as members:
+        member = members.leader()
+        secrets = [public_key(member, f"shop{n}") for n in range(DATABASES)]
+        control = peak_bytes(member, secrets, "[]", pauses_count=50)
+        peak = peak_bytes(member, secrets, VALUES[kind], pauses_count=400)
+        print(kind, control // MIB, peak // MIB)
+
+        assert 0 == limit.counter("oom_kill")
+        assert peak - control <= PAUSED_BYTES_MAX + EVALUATION_BYTES_MAX
