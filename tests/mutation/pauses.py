@@ -95,8 +95,8 @@ MUTATIONS = (
     Mutation(
         name="paused evaluation has no ceiling",
         file="node/overload/pauses.py",
-        old=">= self.ceiling_s:",
-        new=">= math.inf:",
+        old=">= CEILING_S:",
+        new=">= 1000:",
         test=f"{MEDIUM}::test_longer_query_moves_to_a_worker",
     ),
     Mutation(

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from faunadb.errors import RateLimited, TooManyPending
 from faunadb.node.call import Call
-from faunadb.node.overload.costs import ceiling_s
+from faunadb.node.overload.costs import CEILING_S
 from faunadb.node.routing.router import Admitter
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.state.callers import Callers
@@ -87,7 +87,7 @@ class Admission(Admitter):
         query = call.query
         if self._workers.waiting_count and query.attempt == 1:
             expected_s = self._run_queue.costs.expected_s(query, call.shape) or 0.0
-            return self._workers.refusal(query) if expected_s >= ceiling_s(call) else None
+            return self._workers.refusal(query) if expected_s >= CEILING_S else None
         return None
 
     def _charge(self, call: Call, rates: Sequence[tuple[int, int]]) -> TooManyPending | None:

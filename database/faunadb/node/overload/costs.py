@@ -17,8 +17,7 @@ from faunadb.node.tenants.tenant import LIMITED, UNVERIFIED, TenantPath, group_o
 
 MODERATE_S = 0.0004
 COSTLY_S = 0.014
-CEILING_S = 0.35  # the work after which an evaluation starts again in a worker
-LIMITED_CEILING_S = 0.06  # for a caller with a restricted role, who may have many accounts
+CEILING_S = 0.35  # the CPU time and disk waits after which an evaluation starts again in a worker
 GENERATION_S = 30.0  # An estimate expires after one or two of these without a measurement.
 GENERATION_ESTIMATES_MAX = 4096
 RETRIES = "retries"  # the writes that are evaluated again after a conflict
@@ -31,11 +30,6 @@ class Group(NamedTuple):
     kind: Lane | str
     is_read_only: bool
     database: int
-
-
-def ceiling_s(call: Call) -> float:
-    """Return the work that an evaluation of `call` may do on the event loop."""
-    return LIMITED_CEILING_S if group_of(call.query.tenant.path) in LIMITED else CEILING_S
 
 
 def caller_path(query: Query) -> TenantPath:

@@ -9,7 +9,6 @@ Note: anything can happen during a pause. An evaluation must not change state th
 others across a check, nor iterate over such state.
 """
 
-import math
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any, Generic, NoReturn, TypeVar, TypeVarTuple, cast
@@ -19,7 +18,7 @@ from greenlet import getcurrent, greenlet
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.call import Call
-from faunadb.node.overload.costs import Costs, ceiling_s
+from faunadb.node.overload.costs import CEILING_S, Costs
 from faunadb.node.overload.places import Places
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.tenants.fair_queue import FairQueue, Path
@@ -94,7 +93,6 @@ class Evaluation(TimeLimit, Generic[T]):
     done: Callable[[T | Failure], None]
     stack: greenlet
     path: Path  # in the queues, once it has paused
-    ceiling_s = math.inf  # for its CPU time and its waits for the disk together
     stop: Failure | None = None  # the outcome, once it must not continue
     size_bytes = 0  # by which the process has grown in its turns
     _outcome: T | Failure | None = None
@@ -129,7 +127,7 @@ class Evaluation(TimeLimit, Generic[T]):
             assert self.around_pause is not None
             _require_stack(PAUSE_FRAMES)
             self.around_pause(self._pause)
-        if self.stop is not None or self._work_s >= self.ceiling_s:
+        if self.stop is not None or self._work_s >= CEILING_S:
             self.until_s = 0.0
             raise OverBudget("time")
 
@@ -272,7 +270,6 @@ class Evaluations:
             self._remove(evaluation)
 
     def _add(self, evaluation: Evaluation[Any]) -> None:
-        evaluation.ceiling_s = ceiling_s(evaluation.call)
         if not self.paused:
             self._reset_growth()
             self._idle_since_s = self.now_s()

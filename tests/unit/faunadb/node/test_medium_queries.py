@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from faunadb.errors import Overloaded
-from faunadb.node.overload.costs import CEILING_S, LIMITED_CEILING_S
+from faunadb.node.overload.costs import CEILING_S
 from faunadb.node.overload.pauses import FIRST_TURN_S, PAUSED_BYTES_MAX, SLICE_S
 from faunadb.node.overload.places import CALLER_PLACES
 from faunadb.node.requests import Caller
@@ -55,7 +55,7 @@ def test_longer_query_moves_to_a_worker(world: World, text: str, is_user: bool) 
     world.cluster.pump()
 
     assert 1 == len(world.leader.workers.jobs)
-    assert pytest.approx(LIMITED_CEILING_S if is_user else CEILING_S, abs=0.01) == world.cpu_s
+    assert pytest.approx(CEILING_S, abs=0.01) == world.cpu_s
 
 
 @pytest.mark.parametrize("costly", [25, 400])
