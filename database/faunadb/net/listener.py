@@ -21,7 +21,8 @@ from faunadb.net.tls_transport import TlsPort, TlsTransport
 
 BACKLOG = 1024
 HANDSHAKE_S = 10.0
-ACCEPT_BATCH = 8  # per iteration of the event loop
+# Per iteration of the event loop. The time before `accept` counts against no query's timeout.
+ACCEPT_BATCH = 64
 ACCEPT_RETRY_S = 0.1  # pause after a failed accept, such as for too many open files
 CLOSING_MAX = 8  # evicted sockets that may exceed the limit until the event loop closes them
 INTERNAL_CONNECTIONS_MAX = 128  # the default limit of the admin port and of the peer port

@@ -13,6 +13,7 @@ import asyncio
 import contextlib
 import ssl
 from collections.abc import Callable, Hashable, Iterable
+from time import monotonic
 from typing import Any, cast
 
 from faunadb.net.turn_queue import ANONYMOUS_SLICE_S, AUTHENTICATED_SLICE_S, TurnQueue
@@ -78,6 +79,8 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._certificate: dict[str, Any] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._stage = self._handshake_bytes = 0
+        self._enqueued_s = 0.0
+        self._queued_s = 0.0  # the waits for its turns while it was anonymous
         self._is_authenticated = self._is_closing = False
         self._is_waiting = self._is_paused = False  # for a turn, and by the application
 
@@ -142,12 +145,15 @@ class TlsTransport(asyncio.BufferedProtocol):
 
     def _queue_anonymous(self) -> None:
         is_new = self._tls is None
+        self._enqueued_s = monotonic()
         if is_new:
             self._cancel_timer()  # The wait is not the peer's fault.
         # In a flood, the oldest connection would be displaced before its handshake could end.
         self._port.anonymous_queue.add(self._group, self._take_turn, is_first=is_new)
 
     def _take_turn(self) -> bool:
+        if not self._is_authenticated:
+            self._queued_s += monotonic() - self._enqueued_s
         try:
             if self._is_closing or self._tcp.is_closing():
                 self._incoming.read()
@@ -288,4 +294,6 @@ class TlsTransport(asyncio.BufferedProtocol):
     def get_extra_info(self, name: str, default: object = None) -> Any:
         if name == "ssl_object":
             return self._tls
+        if name == "queued_s":
+            return self._queued_s
         return self._certificate if name == "peercert" else self._tcp.get_extra_info(name, default)

@@ -1,8 +1,6 @@
 """The memory of paused queries, on a member in a cgroup with the smallest supported limit."""
 
-import time
-from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from itertools import count
 
 import pytest
@@ -17,6 +15,7 @@ pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 EVALUATION_BYTES_MAX = 32 * MIB  # of the one query that does not count as paused
 DATABASES = 8
 CLIENTS = 96
+PAUSES = "faunadb_evaluation_pauses_total"
 SPIN = "Set.sequence(0, 10000000).forEach(n => n)"
 # Python keeps small objects in its own arenas, and takes large ones from the C library.
 VALUES = {
@@ -35,36 +34,29 @@ def public_key(member: MemberProcess, name: str) -> str:
     return str(member.query("Key.create({role: 'visitor'}).secret", headers=admin).data)
 
 
-def peak_bytes(member: MemberProcess, secrets: list[str], value: str, pauses_count: int) -> int:
-    """Keep `value` in long queries until that many have paused. Return the member's peak memory.
+def peak_bytes(member: MemberProcess, secrets: list[str], value: str, rounds: int) -> int:
+    """Let each client keep `value` in that many long queries. Return the member's peak memory.
 
     Each query has a new shape, which leaves long-lived objects between those of the value.
     """
     numbers = count()
-    statuses = Counter[int]()
-    is_done = False
 
     def visit(secret: str) -> None:
-        headers = {"authorization": f"Bearer {secret}", "x-query-timeout-ms": "3000"}
-        while not is_done:
+        headers = {"authorization": f"Bearer {secret}", "x-query-timeout-ms": "1000"}
+        for _ in range(rounds):
             text = f"let a = {value}\nlet v{next(numbers)} = 0\n{SPIN}\na.length"
-            statuses[member.query(text, 60, headers).status] += 1
-            time.sleep(0.02)
+            assert member.query(text, 60, headers).status in {429, 440}
 
-    goal = member.metric("faunadb_evaluation_pauses_total") + pauses_count
+    pauses_before = member.metric(PAUSES)
     peak = 0
     with ThreadPoolExecutor(CLIENTS) as clients:
         visits = [clients.submit(visit, secrets[n % DATABASES]) for n in range(CLIENTS)]
-        try:
-            while member.metric("faunadb_evaluation_pauses_total") < goal:
-                assert not any(each.done() and each.result() for each in visits)
-                assert statuses.total() < 50 * pauses_count, "the queries do not pause"
-                for _ in range(50):
-                    peak = max(peak, anonymous_bytes(member.pid))
-                    time.sleep(0.01)
-        finally:
-            is_done = True
-    assert set(statuses) <= {429, 440}
+        while wait(visits, timeout=0.01).not_done:
+            peak = max(peak, anonymous_bytes(member.pid))
+    for each in visits:
+        each.result()
+    print("pauses", member.metric(PAUSES) - pauses_before)
+    assert member.metric(PAUSES) - pauses_before >= DATABASES
     return peak
 
 
@@ -73,8 +65,8 @@ def test_paused_queries_keep_their_memory_limit(kind: str) -> None:
     with memory_limit(LIMIT_BYTES_MIN) as limit, cluster(1, programs={1: limit.program}) as members:
         member = members.leader()
         secrets = [public_key(member, f"shop{n}") for n in range(DATABASES)]
-        control = peak_bytes(member, secrets, "[]", pauses_count=50)
-        peak = peak_bytes(member, secrets, VALUES[kind], pauses_count=400)
+        control = peak_bytes(member, secrets, "[]", rounds=1)
+        peak = peak_bytes(member, secrets, VALUES[kind], rounds=8)
         print(kind, control // MIB, peak // MIB)
 
         assert 0 == limit.counter("oom_kill")

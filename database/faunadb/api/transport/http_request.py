@@ -145,6 +145,7 @@ class HttpRequest(Request, kw_only=True):
         state = self.state
         state.requests_total += 1
         intake = self.intake
+        self.queued_s = intake.queued_s
         intake.recent_requests += 1
         intake.authority = intake.authority or authority_of(self.headers)
         is_full = len(state.in_flight) - state.gate.pending >= state.limits.requests_in_flight_max

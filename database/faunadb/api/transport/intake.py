@@ -77,6 +77,7 @@ class Intake:
     `request_bytes` is the memory of the requests that began while the connection was anonymous.
     `must_reconnect` means that the connection should close, to leave its place to another.
     `should_move` means that its client should reconnect, so that it may reach an idler member.
+    `queued_s` is the time for which the input of its current turn has waited in this member.
     """
 
     def __init__(
@@ -103,6 +104,8 @@ class Intake:
         self._holds: set[object] = set()
         self._after_input: Callable[[], None] | None = None
         self._is_queued = False
+        self._enqueued_s = 0.0
+        self.queued_s = 0.0
         self._is_paused = False
         self._is_closed = False
         self._is_subscriber = False
@@ -156,8 +159,8 @@ class Intake:
         memory.refusals[Refusal.UNREAD_RESPONSE] += is_over
         return is_over
 
-    def received(self, data: bytes) -> None:
-        """Queue `data` for the receive stage.
+    def received(self, data: bytes, queued_s: float = 0.0) -> None:
+        """Queue `data` for the receive stage. It may already have waited for `queued_s`.
 
         An anonymous connection may get its turn at once, so that a valid secret exempts it from the
         memory budget before its input is measured. So may an upload, which would otherwise pause.
@@ -166,7 +169,7 @@ class Intake:
             return
         self._data = self._data[self._at :] + data
         self._at = 0
-        self._enqueue()
+        self._enqueue(queued_s)
         if not self.is_authenticated or len(self._data) > BACKLOG_BYTES_MAX:
             self._queue.run()
             self._update_reading()
@@ -191,8 +194,10 @@ class Intake:
 
     def _take_turn(self) -> bool:
         """Parse at least one piece, and more for up to `TURN_S`."""
+        now_s = monotonic()
+        self.queued_s = now_s - self._enqueued_s
         try:
-            self._parse(monotonic() + TURN_S)
+            self._parse(now_s + TURN_S)
         except Exception as error:  # noqa: BLE001 - must not affect the other connections
             self.abort()
             FAILURES.contain(Boundary.REQUEST, error)
@@ -248,9 +253,10 @@ class Intake:
         self._holds.clear()
         self._budgets.record(self, 0)
 
-    def _enqueue(self) -> None:
+    def _enqueue(self, queued_s: float = 0.0) -> None:
         if self._data and not self._is_queued and not self._holds:
             self._is_queued = True
+            self._enqueued_s = monotonic() - queued_s
             self._queue.add(self._group, self._take_turn)
 
     def _update_reading(self) -> None:

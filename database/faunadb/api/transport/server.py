@@ -172,6 +172,7 @@ class _Connection(asyncio.Protocol):
     ) -> None:
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`
+        self._transport: asyncio.Transport  # likewise
         self._paced: PacedTransport  # likewise
         self._state = state
         self._connections = connections
@@ -188,6 +189,7 @@ class _Connection(asyncio.Protocol):
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         transport = cast("asyncio.Transport", transport)
         transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
+        self._transport = transport
         self._paced = PacedTransport(transport, self._on_room)
         transport = cast("asyncio.Transport", self._paced)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
@@ -200,14 +202,17 @@ class _Connection(asyncio.Protocol):
         self._state.connections = len(self._connections)
 
     def data_received(self, data: bytes) -> None:
-        if self._intake.parser is None:
-            data = self._first_bytes + data
-            self._first_bytes = data
-            if len(data) < len(PREFACE) and PREFACE.startswith(data):
-                return
-            self._first_bytes = b""
-            self._intake.parser = _Undecided(self._select_protocol)
-        self._intake.received(data)
+        if self._intake.parser is not None:
+            self._intake.received(data)
+            return
+        data = self._first_bytes + data
+        self._first_bytes = data
+        if len(data) < len(PREFACE) and PREFACE.startswith(data):
+            return
+        self._first_bytes = b""
+        self._intake.parser = _Undecided(self._select_protocol)
+        # The first request has also waited for the turns of the TLS handshake.
+        self._intake.received(data, self._transport.get_extra_info("queued_s") or 0.0)
 
     def _select_protocol(self, first_bytes: bytes) -> Http1 | Http2:
         transport = cast("asyncio.Transport", self._paced)

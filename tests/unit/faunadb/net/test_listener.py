@@ -59,6 +59,22 @@ async def listening(connections_max: int, *, anonymous: bool) -> AsyncIterator[C
             transport.close()
 
 
+def test_burst_of_connections_is_accepted_in_a_few_iterations() -> None:
+    """An iteration of a busy member can take 25 ms, and a client allows 0.5 s for such delays."""
+
+    async def run() -> None:
+        async with listening(1000, anonymous=False) as clients:
+            with contextlib.ExitStack() as stack:
+                for _ in range(120):
+                    stack.enter_context(socket.create_connection(("127.0.0.1", clients.port)))
+                for _ in range(8):
+                    await asyncio.sleep(0)
+
+                assert 120 == len(clients.transports)
+
+    uvloop.run(run())
+
+
 def test_connection_over_the_limit_is_refused_until_another_closes() -> None:
     async def run() -> None:
         async with listening(2, anonymous=False) as clients:

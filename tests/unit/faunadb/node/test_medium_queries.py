@@ -4,11 +4,12 @@ from collections import Counter
 
 import pytest
 
-from faunadb.errors import Overloaded
+from faunadb.errors import DeadlineExceeded, Overloaded
+from faunadb.node.call import Call
 from faunadb.node.overload.costs import CEILING_S
 from faunadb.node.overload.pauses import FIRST_TURN_S, PAUSED_BYTES_MAX, SLICE_S
 from faunadb.node.overload.places import CALLER_PLACES
-from faunadb.node.requests import Caller
+from faunadb.node.requests import Caller, Outcome
 from faunadb.node.tenants.fair_queue import FairQueue
 from faunadb.node.tenants.shares import Shares
 from support.node.cluster import query
@@ -260,3 +261,31 @@ def test_query_that_would_time_out_in_its_turns_is_refused(world: World, text: s
     outcomes = world.finish(world.send(text, 40, timeout_ms=4700))
 
     assert {200, Overloaded} == set(statuses([*outcomes]))
+
+
+def test_timeout_includes_the_wait_before_a_request_was_parsed(world: World) -> None:
+    outcomes: list[Outcome] = []
+    began_s = world.cluster.now_s
+    call = Call(query(SUM % 300, timeout_ms=5000), outcomes.append, queued_s=4.9)
+    world.leader.member.router.submit(call)
+    while not outcomes:
+        world.iterate()
+
+    assert [DeadlineExceeded] == statuses([*outcomes])
+    assert world.pauses_total
+    assert pytest.approx(0.1, abs=SLICE_S) == world.cluster.now_s - began_s
+
+
+def test_read_that_waits_for_a_place_is_answered_soon_after_its_timeout(world: World) -> None:
+    world.latency_s(SUM % 50)
+    running = world.send(SUM % 300, CALLER_PLACES)
+    world.iterate()
+    began_s = world.cluster.now_s
+    (waiting,) = world.send(SUM % 300, 1, timeout_ms=200)
+    while not waiting:
+        world.iterate()
+        world.leader.member.router.tick()
+
+    assert [DeadlineExceeded] == statuses([*waiting])
+    assert world.cluster.now_s - began_s < 0.3
+    assert not any(running)
