@@ -3,14 +3,15 @@
 from mutation.model import Mutation
 
 PAUSES = "tests/unit/faunadb/node/test_pauses.py"
+WRITES = "tests/unit/faunadb/node/test_paused_writes.py"
 MEDIUM = "tests/unit/faunadb/node/test_medium_queries.py"
 
 MUTATIONS = (
     Mutation(
         name="paused write is not validated",
         file="node/leader/leader.py",
-        old="if not isinstance(outcome, Evaluated) or self._is_valid(outcome, ts):",
-        new="if True:",
+        old="outcome, ts) and self._is_valid(outcome, ts):",
+        new="outcome, ts) and (attempt.is_on_loop or self._is_valid(outcome, ts)):",
         test=f"{PAUSES}::test_paused_write_commits_only_if_it_is_still_valid",
     ),
     Mutation(
@@ -23,8 +24,8 @@ MUTATIONS = (
     Mutation(
         name="paused write is applied after its retry",
         file="node/leader/leader.py",
-        old="elif not self._handle_retry(write, now_us := self._cluster_clock.now_us()):",
-        new="elif now_us := self._cluster_clock.now_us():",
+        old="elif self._handle_retry(write, now_us):",
+        new="elif not attempt.is_on_loop and self._handle_retry(write, now_us):",
         test=f"{PAUSES}::test_paused_write_is_not_applied_after_its_retry",
     ),
     Mutation(
@@ -102,22 +103,57 @@ MUTATIONS = (
     Mutation(
         name="any number of evaluations can pause",
         file="node/overload/pauses.py",
-        old="may_pause &= len(self.paused) < PAUSED_MAX",
+        old="may_pause &= self.places.has_share(call.query)",
         new="pass",
         test=f"{MEDIUM}::test_paused_evaluations_are_bounded",
     ),
     Mutation(
         name="paused evaluations can take any memory together",
         file="node/overload/pauses.py",
-        old="> PAUSED_BYTES_MAX:",
-        new="> 1 << 60:",
+        old="if len(self.paused) > 1 and self._exceeds_memory():",
+        new="if False:",
         test=f"{MEDIUM}::test_memory_of_paused_evaluations_is_bounded",
     ),
     Mutation(
-        name="short writes wait for every long one",
-        file="node/overload/costs.py",
-        old="if self.expected_s(call.query, call.shape) is None:",
-        new="return (group_for(call.query, WRITES),)\n        if False:",
-        test=f"{MEDIUM}::test_small_write_waits_for_one_long_write",
+        name="paused evaluations reuse freed memory unnoticed",
+        file="node/overload/pauses.py",
+        old="self.release_memory()\n            self._base_bytes +=",
+        new="self._base_bytes +=",
+        test=f"{MEDIUM}::test_freed_memory_does_not_raise_the_limit_of_paused_evaluations",
+    ),
+    Mutation(
+        name="one caller can take the places of its database",
+        file="node/overload/places.py",
+        old="    limits[path[0], *caller] = CALLER_PLACES\n",
+        new="    limits[path[:2]] = CALLER_PLACES\n",
+        test=f"{WRITES}::test_first_attempts_delay_no_write_of_another_caller",
+    ),
+    Mutation(
+        name="paused query without writes is validated",
+        file="node/leader/leader.py",
+        old="now_s, is_pinned, is_on_loop=True)",
+        new="now_s, is_on_loop=True)",
+        test=f"{WRITES}::test_query_that_has_written_nothing_is_answered_from_its_snapshot",
+    ),
+    Mutation(
+        name="paused write of a restricted caller reserves",
+        file="node/tenants/tenant.py",
+        old=" and not group_of(self.path)",
+        new="",
+        test=f"{WRITES}::test_paused_write_of_a_restricted_caller_reserves_nothing",
+    ),
+    Mutation(
+        name="reservation outlasts an attempt that does not pause",
+        file="node/leader/leader.py",
+        old="if not self._run_queue.evaluations.is_paused(write):",
+        new="if False:",
+        test=f"{WRITES}::test_reservation_ends_with_an_attempt_that_does_not_pause",
+    ),
+    Mutation(
+        name="timeout begins when a request is parsed",
+        file="node/routing/router.py",
+        old=" - call.queued_s",
+        new="",
+        test=f"{MEDIUM}::test_timeout_includes_the_wait_before_a_request_was_parsed",
     ),
 )

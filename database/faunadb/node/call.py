@@ -48,7 +48,9 @@ class Call(msgspec.Struct, eq=False):
     on_done: "Callable[[Call, Any], None]" = _reply_once  # or `Router._on_done`
     id: int = 0
     began_s: float = 0.0
-    queued_s: float = 0.0  # before it was parsed. Its client has waited, so its timeout includes it.
+    queued_s: float = (
+        0.0  # before it was parsed. Its client has waited, so its timeout includes it.
+    )
     successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
     first: "Call | None" = None  # the first attempt of a write that was sent again, until it ends
     is_cancelled: bool = False
@@ -96,6 +98,7 @@ class Call(msgspec.Struct, eq=False):
         retry.query = replace(self.query, attempt=self.query.attempt + 1)
         retry.peer = NO_MEMBER
         retry.has_waited = False
+        retry.has_conflicted = False
         retry.is_recorded = False
         first = self.first or self
         retry.first = first  # A chain would keep every attempt in memory.

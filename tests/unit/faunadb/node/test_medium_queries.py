@@ -228,6 +228,42 @@ def test_memory_of_paused_evaluations_is_bounded(world: World, count: int, jobs:
     assert jobs == len(world.leader.workers.jobs)
 
 
+def test_freed_memory_does_not_raise_the_limit_of_paused_evaluations(world: World) -> None:
+    """The process keeps freed memory until it is released, and evaluations reuse it."""
+    evaluations = world.leader.state.run_queue.evaluations
+    iteration_bytes = PAUSED_BYTES_MAX // 20  # that each paused evaluation allocates
+    held_bytes = Counter[object]()
+    size_bytes = 0
+
+    def used_bytes() -> int:
+        return sum(held_bytes[each] for each in evaluations.paused)
+
+    def measure() -> int:
+        nonlocal size_bytes
+        size_bytes = max(size_bytes, used_bytes())
+        return size_bytes
+
+    def release() -> None:
+        nonlocal size_bytes
+        size_bytes = used_bytes()
+
+    evaluations.memory_bytes = measure
+    evaluations.release_memory = release
+    peak_bytes = 0
+    for _ in range(6):
+        sent = world.send(SUM % 25, CALLER_PLACES)
+        while not all(sent):
+            world.iterate()
+            held_bytes.update(dict.fromkeys(evaluations.paused, iteration_bytes))
+            if len(evaluations.paused) > 1:
+                peak_bytes = max(peak_bytes, measure())
+            if world.leader.workers.jobs:
+                world.leader.workers.evaluate()()
+        size_bytes = max(size_bytes, peak_bytes)  # Other work has left as much free memory.
+
+    assert PAUSED_BYTES_MAX < peak_bytes < 1.5 * PAUSED_BYTES_MAX
+
+
 def test_memory_of_other_work_does_not_stop_a_paused_evaluation(world: World) -> None:
     sizes_bytes = [0]
     world.leader.state.run_queue.evaluations.memory_bytes = lambda: sizes_bytes[0]
