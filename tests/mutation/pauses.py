@@ -150,6 +150,13 @@ MUTATIONS = (
         test=f"{WRITES}::test_reservation_ends_with_an_attempt_that_does_not_pause",
     ),
     Mutation(
+        name="query waits for a place beyond its timeout",
+        file="node/member.py",
+        old="            self.state.run_queue.expire()\n",
+        new="",
+        test=f"{MEDIUM}::test_query_that_waits_for_a_place_ends_at_its_timeout",
+    ),
+    Mutation(
         name="timeout begins when a request is parsed",
         file="node/routing/router.py",
         old=" - call.queued_s",

@@ -191,6 +191,7 @@ class Member(EffectHandler):
         if elapsed.ends(TIMEOUT_CHECK_EVERY_TICKS):
             self.messenger.replies.tick()
             self._update_readiness()
+            self.state.run_queue.expire()
             self.router.tick(is_behind=self.readiness.is_behind)
             self.reads.drop_expired(self.clock.monotonic_s())
             self.reads.probe()

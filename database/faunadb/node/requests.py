@@ -35,6 +35,7 @@ HOLD_WITHOUT_LEADER_S = 5.0
 DEADLINE_FRACTION = 0.95  # A page ends after this fraction of the request's timeout.
 BUILD_STEP_S = 0.05  # A step of an index build then ends with its current document.
 BULK_BATCH_S = 0.5  # So does a batch of a bulk change, for which other writes may be waiting.
+NOT_BEGUN = "The deadline passed before the query began."
 CANCELLED = (
     "The query was cancelled because its client disconnected or its root secret was revoked. "
     "Nothing was applied."

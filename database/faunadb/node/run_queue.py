@@ -14,11 +14,12 @@ preconditions when it runs.
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from faunadb.errors import Overloaded
+from faunadb.errors import DeadlineExceeded, Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
 from faunadb.node.overload.costs import Costs, lane_of_kind, routing_path
 from faunadb.node.overload.pauses import SLICE_S, Evaluations
+from faunadb.node.requests import NOT_BEGUN
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue, Path
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock
@@ -47,6 +48,7 @@ class RunQueue:
     def __init__(self, clock: Clock) -> None:
         self._now_s = clock.monotonic_s
         self._waiting = FairQueue[Work]()
+        self._turns: dict[int, _Turn] = {}  # those in `_waiting`, by `id`
         self.backlog = Backlog("the event loop")
         self.costs = Costs()
         self.evaluations = Evaluations(clock, self.costs)
@@ -123,6 +125,7 @@ class RunQueue:
     ) -> None:
         """Let calls wait for their turn, as in `in_slice`. See `FairQueue.push` for `first`."""
         for turn in self._admit(calls, may_refuse=may_refuse):
+            self._turns[id(turn)] = turn
             self._waiting.push(turn.path, partial(self._take_turn, turn, resume), first=first)
 
     def defer(self, work: Work, tenant: TenantPath = ()) -> None:
@@ -139,6 +142,19 @@ class RunQueue:
             before_s = self._left_s
             self._run(work)
             self._waiting.charge(path, before_s - self._left_s)
+
+    def expire(self) -> None:
+        """End the waiting calls that are past their deadline, because a place can take longer.
+
+        The router would end them later, and could not tell that a write has not begun.
+        """
+        now_s = self._now_s()
+        for turn in list(self._turns.values()):
+            if turn.may_refuse and (overdue := [call for call in turn if now_s >= call.deadline_s]):
+                turn[:] = [call for call in turn if now_s < call.deadline_s]
+                self.backlog.leave(turn.lane, turn.tenant, len(overdue))
+                for call in overdue:
+                    call.done(DeadlineExceeded(NOT_BEGUN))
 
     def _has_ready(self) -> bool:
         return self._waiting.count > 0 and self._waiting.has_ready(self._places.awaited)
@@ -177,6 +193,14 @@ class RunQueue:
         return list(turns.values())
 
     def _take_turn(self, turn: _Turn, resume: Stage) -> None:
+        if turn:
+            self._serve(turn, resume)
+        if turn:
+            self._waiting.push(turn.path, partial(self._take_turn, turn, resume), first=True)
+        else:
+            del self._turns[id(turn)]
+
+    def _serve(self, turn: _Turn, resume: Stage) -> None:
         count = len(turn)
         waited_s = self._now_s() - turn.since_s
         if turn.may_refuse and waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
@@ -188,8 +212,6 @@ class RunQueue:
                 self.backlog.waits.add(waited_s)
         turn[:], turn.rest = turn.rest, ()
         self.backlog.leave(turn.lane, turn.tenant, count - len(turn))
-        if turn:
-            self._waiting.push(turn.path, partial(self._take_turn, turn, resume), first=True)
 
     def _refuse_first_if_late(self, turn: _Turn, waited_s: float) -> bool:
         first = turn[0]

@@ -88,7 +88,7 @@ from faunadb.node.leader.write_errors import (
 )
 from faunadb.node.overload.pauses import Evaluation, Failure, NoPlace
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Done, Evaluated, NotLeader, Outcome, Query
+from faunadb.node.requests import NOT_BEGUN, Done, Evaluated, NotLeader, Outcome, Query
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import (
@@ -190,7 +190,7 @@ class Leader:
             elif self._resigned or self._core.transferring_to:
                 write.done(NotLeader())
             elif self._clock.monotonic_s() >= write.deadline_s:
-                write.done(DeadlineExceeded("The deadline passed before the query began."))
+                write.done(DeadlineExceeded(NOT_BEGUN))
             elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
                 write.done(TooManyPending(TOO_MANY_WRITES, retry_after_s=1))
             elif not self.has_worker_number or self._is_staging:

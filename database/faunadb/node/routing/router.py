@@ -62,7 +62,6 @@ CALL_ID_BYTES = 7
 # the time slice of the connections (safety rule 29).
 ARRIVED_MAX = 16
 OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 or 503 response
-READ_GRACE_S = 0.05  # the same for this member's own evaluation, which may still wait in a queue
 # A write that has outlived two leaders may be the cause, so the next leader gets it only after it
 # has led for this long. The delay doubles with each further leader.
 RESEND_DELAY_S = 1.0
@@ -430,8 +429,11 @@ class Router:
             if call in unsent and not call.send_count:
                 if now_s >= min(call.deadline_s, call.began_s + HOLD_WITHOUT_LEADER_S):
                     call.done(_abandoned(call, now_s, "No leader is reachable."))
-            elif now_s >= call.deadline_s + (OUTCOME_GRACE_S if call.send_count else READ_GRACE_S):
-                call.done(_overdue(call, now_s, is_behind=is_behind))
+            elif now_s >= call.deadline_s + OUTCOME_GRACE_S:
+                if is_behind and call.is_read_only:
+                    call.done(TooManyPending(_BEHIND, retry_after_s=1))
+                else:
+                    call.done(_abandoned(call, now_s, "The leader did not respond in time."))
             elif call.is_cancelled:
                 # This is repeated, because the query may not have reached a worker's queue yet.
                 if call.peer == NO_MEMBER:
@@ -457,15 +459,6 @@ def _is_plain(call: Call) -> bool:
     query = call.query
     is_known = call.shape is not None and call.shape.is_complete
     return is_known and isinstance(query.kind, Fql) and not query.max_staleness_ms
-
-
-def _overdue(call: Call, now_s: float, *, is_behind: bool) -> FaunaError:
-    """Return the error for a query that has no outcome after its deadline."""
-    if call.is_read_only and is_behind:
-        return TooManyPending(_BEHIND, retry_after_s=1)
-    if call.is_read_only and call.ts:
-        return _abandoned(call, now_s, "This member did not finish the query within its timeout.")
-    return _abandoned(call, now_s, "The leader did not respond in time.")
 
 
 def _abandoned(call: Call, now_s: float, reason: str) -> FaunaError:

@@ -21,7 +21,16 @@ from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Access, Cancel, FeedRequest, Fql, NotReadOnly, Outcome, Query
+from faunadb.node.requests import (
+    NOT_BEGUN,
+    Access,
+    Cancel,
+    FeedRequest,
+    Fql,
+    NotReadOnly,
+    Outcome,
+    Query,
+)
 from faunadb.node.routing.read_points import ReadEvaluator
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
@@ -219,7 +228,7 @@ class LocalReads(ReadEvaluator):
         self, read: Call, stored: Reader, revision: object
     ) -> _Result | Failure | Evaluation[_Result]:
         if self._clock.monotonic_s() >= read.deadline_s:
-            return DeadlineExceeded("The deadline passed before the query began.")
+            return DeadlineExceeded(NOT_BEGUN)
         outcome = self._state.run_queue.evaluations.start(read, stored, self._read, revision)
         if isinstance(outcome, Evaluation):
             outcome.open_store = partial(self._open_store, read, self._state.generation)

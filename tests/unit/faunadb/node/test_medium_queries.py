@@ -312,16 +312,19 @@ def test_timeout_includes_the_wait_before_a_request_was_parsed(world: World) -> 
     assert pytest.approx(0.1, abs=SLICE_S) == world.cluster.now_s - began_s
 
 
-def test_read_that_waits_for_a_place_is_answered_soon_after_its_timeout(world: World) -> None:
-    world.latency_s(SUM % 50)
-    running = world.send(SUM % 300, CALLER_PLACES)
+@pytest.mark.parametrize("text", [SUM, LINES], ids=["read", "write"])
+def test_query_that_waits_for_a_place_ends_at_its_timeout(world: World, text: str) -> None:
+    world.latency_s(text % 50)
+    running = world.send(text % 300, CALLER_PLACES)
     world.iterate()
     began_s = world.cluster.now_s
-    (waiting,) = world.send(SUM % 300, 1, timeout_ms=200)
+    (waiting,) = world.send(text % 300, 1, timeout_ms=200)
     while not waiting:
         world.iterate()
-        world.leader.member.router.tick()
+        world.leader.member.tick()
 
     assert [DeadlineExceeded] == statuses([*waiting])
-    assert world.cluster.now_s - began_s < 0.3
-    assert not any(running)
+    assert world.cluster.now_s - began_s < 0.35
+    assert CALLER_PLACES == len(world.leader.state.run_queue.evaluations.paused)
+    assert [200] * CALLER_PLACES == statuses([*world.finish(running)])
+    assert not world.leader.state.run_queue
