@@ -14,7 +14,7 @@ preconditions when it runs.
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from faunadb.errors import DeadlineExceeded, Overloaded
+from faunadb.errors import DeadlineExceeded, FaunaError, Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.backlog import TARGET_S, Backlog, Lane
 from faunadb.node.overload.costs import Costs, lane_of_kind, routing_path
@@ -144,17 +144,16 @@ class RunQueue:
             self._waiting.charge(path, before_s - self._left_s)
 
     def expire(self) -> None:
-        """End the waiting calls that are past their deadline, because a place can take longer.
+        """End the waiting calls whose turn would come too late, because a place can take long.
 
-        The router would end them later, and could not tell that a write has not begun.
+        The router would end them after their deadline, and cannot tell that a write has not begun.
         """
-        now_s = self._now_s()
         for turn in list(self._turns.values()):
-            if turn.may_refuse and (overdue := [call for call in turn if now_s >= call.deadline_s]):
-                turn[:] = [call for call in turn if now_s < call.deadline_s]
-                self.backlog.leave(turn.lane, turn.tenant, len(overdue))
-                for call in overdue:
-                    call.done(DeadlineExceeded(NOT_BEGUN))
+            if turn and turn.may_refuse and (errors := self._late_errors(turn, turn)):
+                turn[:] = [call for call in turn if call not in errors]
+                self.backlog.leave(turn.lane, turn.tenant, len(errors))
+                for call, error in errors.items():
+                    call.done(error)
 
     def _has_ready(self) -> bool:
         return self._waiting.count > 0 and self._waiting.has_ready(self._places.awaited)
@@ -203,7 +202,8 @@ class RunQueue:
     def _serve(self, turn: _Turn, resume: Stage) -> None:
         count = len(turn)
         waited_s = self._now_s() - turn.since_s
-        if turn.may_refuse and waited_s > TARGET_S and self._refuse_first_if_late(turn, waited_s):
+        if turn.may_refuse and waited_s > TARGET_S and (late := self._late_errors(turn, turn[:1])):
+            turn[0].done(late[turn[0]])
             turn.rest = turn[1:]
         else:
             resume(turn)
@@ -213,14 +213,20 @@ class RunQueue:
         turn[:], turn.rest = turn.rest, ()
         self.backlog.leave(turn.lane, turn.tenant, count - len(turn))
 
-    def _refuse_first_if_late(self, turn: _Turn, waited_s: float) -> bool:
-        first = turn[0]
+    def _late_errors(self, turn: _Turn, calls: Sequence[Call]) -> dict[Call, FaunaError]:
+        """Return the errors for those `calls` of a turn that are too late to start now."""
+        now_s = self._now_s()
+        waited_s = now_s - turn.since_s
         # The paused evaluations of a group share its time, so each lasts for that many intervals.
         expected_s = (self._places.taken_count(turn.path) + 1) * self.backlog.interval_s(turn.lane)
-        spare_s = first.deadline_s - self._now_s() - expected_s
-        if refusal := self.backlog.late_refusal(turn.lane, first.query, waited_s, spare_s):
-            first.done(refusal)
-        return refusal is not None
+        errors: dict[Call, FaunaError] = {}
+        for call in calls:
+            spare_s = call.deadline_s - now_s - expected_s
+            if refusal := self.backlog.late_refusal(turn.lane, call.query, waited_s, spare_s):
+                errors[call] = refusal
+            elif now_s >= call.deadline_s:
+                errors[call] = DeadlineExceeded(NOT_BEGUN)
+        return errors
 
     def _run(self, work: Work) -> None:
         until_s = self._now_s() + self._left_s

@@ -208,7 +208,7 @@ class Leader:
     ) -> None:
         """Make one attempt, at the tip if possible.
 
-        An attempt after a `conflict` also starts here, but gets only one turn. The worker
+        An attempt after a `conflict` also starts here, but gets only one turn. The last attempt
         may have loaded the pages or found the dead ranges that made the query too slow.
         """
         try:
@@ -223,9 +223,7 @@ class Leader:
         if isinstance(outcome, Evaluation):
             self.proposals.close_entry()  # Validation finds only the writes of later entries.
             now_s = self._clock.monotonic_s()
-            is_pinned = (
-                write.query.attempt == 1
-            )  # A resent query needs a log entry (safety rule 5).
+            is_pinned = write.query.attempt == 1  # A resent one needs a log entry (safety rule 5).
             attempt = Attempt(write, attempts_left, now_s, is_pinned, is_on_loop=True)
             outcome.done = partial(self._on_paused_result, attempt)
         elif not isinstance(outcome, Evaluated):
@@ -509,9 +507,8 @@ class Leader:
         elif self._core.transferring_to:
             write.done(NotLeader())
         elif isinstance(outcome, Evaluated):
-            self._validate(
-                attempt, outcome if write.query.tenant.is_trusted else _unreserved(outcome)
-            )
+            is_trusted = write.query.tenant.is_trusted
+            self._validate(attempt, outcome if is_trusted else _unreserved(outcome))
         elif not self._handle_retry(write, self._cluster_clock.now_us()):
             self._on_failure(write, outcome, attempt.attempts_left)
         self.advance_reservations()

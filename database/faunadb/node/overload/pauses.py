@@ -94,7 +94,7 @@ class Evaluation(TimeLimit, Generic[T]):
     stack: greenlet
     path: Path  # in the queues, once it has paused
     stop: Failure | None = None  # the outcome, once it must not continue
-    size_bytes = 0  # by which the process has grown in its turns
+    size_bytes = 0  # by which the process has grown in its turns; the largest is stopped first
     _outcome: T | Failure | None = None
     _opened: ExitStack | None = None
     _work_s = 0.0
