@@ -11,6 +11,7 @@ Note: anything can happen while work waits, including the loss of leadership. Wo
 preconditions when it runs.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
@@ -148,12 +149,14 @@ class RunQueue:
 
         The router would end them after their deadline, and cannot tell that a write has not begun.
         """
+        ahead = Counter[Path]()
         for turn in list(self._turns.values()):
-            if turn and turn.may_refuse and (errors := self._late_errors(turn, turn)):
+            if turn and turn.may_refuse and (errors := self._late(turn, turn, ahead[turn.path])):
                 turn[:] = [call for call in turn if call not in errors]
                 self.backlog.leave(turn.lane, turn.tenant, len(errors))
                 for call, error in errors.items():
                     call.done(error)
+            ahead[turn.path] += len(turn)
 
     def _has_ready(self) -> bool:
         return self._waiting.count > 0 and self._waiting.has_ready(self._places.awaited)
@@ -202,7 +205,7 @@ class RunQueue:
     def _serve(self, turn: _Turn, resume: Stage) -> None:
         count = len(turn)
         waited_s = self._now_s() - turn.since_s
-        if turn.may_refuse and waited_s > TARGET_S and (late := self._late_errors(turn, turn[:1])):
+        if turn.may_refuse and waited_s > TARGET_S and (late := self._late(turn, turn[:1], 0)):
             turn[0].done(late[turn[0]])
             turn.rest = turn[1:]
         else:
@@ -213,15 +216,18 @@ class RunQueue:
         turn[:], turn.rest = turn.rest, ()
         self.backlog.leave(turn.lane, turn.tenant, count - len(turn))
 
-    def _late_errors(self, turn: _Turn, calls: Sequence[Call]) -> dict[Call, FaunaError]:
-        """Return the errors for those `calls` of a turn that are too late to start now."""
+    def _late(self, turn: _Turn, calls: Sequence[Call], ahead: int) -> dict[Call, FaunaError]:
+        """Return the errors for those `calls` that would end too late, behind `ahead` others."""
         now_s = self._now_s()
         waited_s = now_s - turn.since_s
+        interval_s = self.backlog.interval_s(turn.lane)
+        if turn.lane is Lane.COSTLY:  # In a burst it is unknown, but these calls have one shape.
+            interval_s = max(interval_s, self.costs.expected_s(turn[0].query, turn[0].shape) or 0)
         # The paused evaluations of a group share its time, so each lasts for that many intervals.
-        expected_s = (self._places.taken_count(turn.path) + 1) * self.backlog.interval_s(turn.lane)
+        ahead += self._places.taken_count(turn.path)
         errors: dict[Call, FaunaError] = {}
-        for call in calls:
-            spare_s = call.deadline_s - now_s - expected_s
+        for count, call in enumerate(calls, ahead + 1):
+            spare_s = call.deadline_s - now_s - (count - len(errors)) * interval_s
             if refusal := self.backlog.late_refusal(turn.lane, call.query, waited_s, spare_s):
                 errors[call] = refusal
             elif now_s >= call.deadline_s:

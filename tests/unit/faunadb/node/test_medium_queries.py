@@ -328,3 +328,18 @@ def test_query_that_waits_for_a_place_ends_at_its_timeout(world: World, text: st
     assert CALLER_PLACES == len(world.leader.state.run_queue.evaluations.paused)
     assert [200] * CALLER_PLACES == statuses([*world.finish(running)])
     assert not world.leader.state.run_queue
+
+
+@pytest.mark.parametrize("text", [SUM, LINES], ids=["read", "write"])
+def test_burst_is_refused_long_before_its_timeout(world: World, text: str) -> None:
+    """A client that has sent a burst is busy too, and needs time to spare."""
+    world.latency_s(text % 100)
+    began_s = world.cluster.now_s
+    sent = world.send(text % 100, 130, timeout_ms=5000)
+    while not sent[-1]:
+        world.iterate()
+        world.leader.member.tick()
+
+    assert world.cluster.now_s - began_s < 2
+    assert [Overloaded] == statuses([*sent[-1]])
+    assert statuses([*world.finish(sent)]).count(200) >= 40
