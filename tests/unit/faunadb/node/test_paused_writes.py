@@ -77,7 +77,7 @@ def test_first_attempts_delay_no_write_of_another_caller(
     with frozen(world, world.send(text, CLIENTS, caller=busy)) as paused_count:
         assert paused_count == CALLER_PLACES
         for other in others:
-            for write in (VISIT, INVOICE % 2, INVOICE % 20, INVOICE % 20):
+            for write in (VISIT, INVOICE % 2, *[INVOICE % 20] * 3):  # The last one is costly.
                 world.latency_s(write, caller=other)
 
 
@@ -113,7 +113,7 @@ def test_paused_writes_of_many_keys_delay_no_write_of_a_sibling(world: World) ->
 
     with frozen(world, sent) as paused_count:
         assert paused_count > DATABASE_PLACES
-        for lines in (1, 20, 20):
+        for lines in (1, 20, 20, 20):
             world.latency_s(LINES % lines, caller=sibling)
 
 
