@@ -147,7 +147,7 @@ class RunQueue:
     def expire(self) -> None:
         """End the waiting calls whose turn would come too late, because a place can take long.
 
-        The router would end them after their deadline, and cannot tell that a write has not begun.
+        The router would end them after their deadline, and a write with an unknown outcome.
         """
         ahead = Counter[Path]()
         for turn in list(self._turns.values()):
