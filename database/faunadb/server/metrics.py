@@ -401,6 +401,16 @@ def _queue_metrics(running: RunningMember) -> Iterator[Metric]:
         "Evaluations on the event loop that have paused at least once.",
         evaluations.pauses_total,
     )
+    yield counter(
+        "evaluation_stalls",
+        "Times that a query held the event loop for 0.1 s of CPU time, which moves its callers.",
+        evaluations.stalls.total,
+    )
+    yield gauge(
+        "caller_groups_moved",
+        "Groups of callers and single keys that use only workers, because of a recent stall.",
+        evaluations.stalls.moved_count,
+    )
     yield from _password_metrics(running)
 
 

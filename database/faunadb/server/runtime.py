@@ -45,6 +45,7 @@ from faunadb.raft.state import CoreConfig, Restored
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.monitoring.audit_log import AuditWriter
 from faunadb.server.monitoring.collation_check import CollationCheck
+from faunadb.server.monitoring.stalled_queries import log_stall_soon
 from faunadb.server.process.exit_codes import (
     IDENTITY_OR_CORRUPTION,
     IO_ERROR,
@@ -57,6 +58,7 @@ from faunadb.server.process.memory import (
     MIB,
     GrowthCollector,
     MemoryPlan,
+    WorkClock,
     anonymous_bytes,
     configure_collector,
     current_plan,
@@ -162,6 +164,10 @@ class RunningMember:
         member.on_audited = self._audit_writer.committed
         self.state.run_queue.evaluations.memory_bytes = anonymous_bytes
         self.state.run_queue.evaluations.release_memory = trim_heap
+        self._work_clock = WorkClock()
+        stalls = self.state.run_queue.evaluations.stalls
+        stalls.cpu_s = self._work_clock.cpu_s
+        stalls.on_stall = partial(log_stall_soon, logger, member.callers)
         check = GrowthCollector().check
         self.driver = MemberDriver(
             member, clock, self.fatal, time.thread_time, pipeline, check_memory=check
@@ -279,6 +285,7 @@ class RunningMember:
     def close(self) -> None:
         """Close the WAL and the data directory, and record a clean shutdown. Raises OSError."""
         self.driver.stop()
+        self._work_clock.close()
         self._audit_writer.close()
         self._stored_log.close()
         self.wal.close()

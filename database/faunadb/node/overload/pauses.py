@@ -20,6 +20,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.call import Call
 from faunadb.node.overload.costs import CEILING_S, Costs
 from faunadb.node.overload.places import Places
+from faunadb.node.overload.stalls import Stalls
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.tenants.fair_queue import FairQueue, Path
 from faunadb.ports import Clock
@@ -146,7 +147,9 @@ class Evaluation(TimeLimit, Generic[T]):
 
     def switch(self, *arguments: object) -> "T | Failure | Evaluation[T]":
         """Run one turn. Return the outcome, or this object if it has paused."""
+        self.owner.stalls.begin_turn()
         self.stack.switch(*arguments)
+        self.owner.stalls.end_turn(self.call.query)
         outcome = self._outcome
         self._outcome = None
         return self if outcome is None else outcome
@@ -189,6 +192,7 @@ class Evaluations:
     def __init__(self, clock: Clock, costs: Costs) -> None:
         self.clock = clock
         self.costs = costs
+        self.stalls = Stalls(clock.monotonic_s)
         self.now_s = clock.monotonic_s
         self.memory_bytes: Callable[[], int] | None = None
         self.release_memory: Callable[[], None] = lambda: None
@@ -209,6 +213,8 @@ class Evaluations:
         may_pause: bool = True,
     ) -> T | Failure | Evaluation[T]:
         """Give `work` its first turn. Return its outcome, or the evaluation if it has paused."""
+        if self.stalls.is_moved(call.query):
+            return OverBudget("time")
         evaluation: Evaluation[T] = Evaluation(self, call, stored)
         evaluation.stack = self._idle or _new_stack()
         self._idle = None
@@ -311,6 +317,8 @@ class Evaluations:
                 evaluation.stop = DeadlineExceeded(CANCELLED)
             elif now_s >= evaluation.call.deadline_s:
                 evaluation.stop = DeadlineExceeded(_TOO_SLOW)
+            elif self.stalls.is_moved(evaluation.call.query):
+                evaluation.stop = OverBudget("time")
             if evaluation.stop is not None:
                 self._take_turn(evaluation)
 

@@ -169,11 +169,17 @@ class LocalReads(ReadEvaluator):
         kind = call.query.kind
         if not isinstance(kind, Fql):
             return kind.access is Access.READ
+        stalls = self._state.run_queue.evaluations.stalls
+        if not stalls.may_compile(call.query):
+            return False
         budget = Budget(check_time=TimeLimit(self._clock.monotonic_s).check)
+        stalls.begin_turn()
         try:
             prepared = self._engine.programs.prepare(kind, schema, budget)
         except OverBudget:
             return False  # too costly to prepare here, so the leader passes it to a worker
+        finally:
+            stalls.end_turn(call.query, is_compilation=True)
         is_read_only = isinstance(prepared, QueryResponse) or prepared.program.read_only
         if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
             call.shape.is_read_only = is_read_only

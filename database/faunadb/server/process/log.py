@@ -66,8 +66,12 @@ class Logger:
 
     def slow_query(self, fields: dict[str, object]) -> None:
         """Write an entry of the slow-query log (`docs/how-to/find-expensive-queries.md`)."""
+        self.query_warning("slow_query", fields)
+
+    def query_warning(self, event: str, fields: dict[str, object]) -> None:
+        """Write a warning whose fields a client can choose."""
         if "warning" in self._levels:
-            self._write("slow_query", "warning", self._quoted(fields))
+            self._write(event, "warning", self._quoted(fields))
 
     def _quoted(self, fields: dict[str, object]) -> dict[str, object]:
         """Quote values that clients choose, so that they cannot forge a line of the text format."""

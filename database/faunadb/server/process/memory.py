@@ -13,6 +13,8 @@ were half of the event loop's cost of sending it.
 import asyncio
 import gc
 import mmap
+import threading
+import time
 from io import FileIO
 from typing import NamedTuple
 
@@ -127,6 +129,33 @@ def configure_collector() -> None:
     """Make Python's garbage collector run rarely, and skip the objects that exist already."""
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
+
+
+class WorkClock:
+    """The CPU time of the thread that creates it, without garbage collection.
+
+    A collection takes time in proportion to the whole heap, whichever allocation triggers it.
+    """
+
+    def __init__(self) -> None:
+        self._thread = threading.get_ident()
+        self._began_s = 0.0
+        self._collected_s = 0.0
+        gc.callbacks.append(self._on_collection)
+
+    def cpu_s(self) -> float:
+        return time.thread_time() - self._collected_s
+
+    def close(self) -> None:
+        gc.callbacks.remove(self._on_collection)
+
+    def _on_collection(self, phase: str, _details: object) -> None:
+        if threading.get_ident() != self._thread:
+            return
+        if phase == "start":
+            self._began_s = time.thread_time()
+        else:
+            self._collected_s += time.thread_time() - self._began_s
 
 
 class GrowthCollector:
