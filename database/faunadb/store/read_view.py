@@ -296,7 +296,7 @@ class ReadView:
         query: TextQuery,
         *,
         at: int | None,
-        charge: Callable[[], None],
+        charge: Callable[[int], None],
         records_counts: bool,
     ) -> TextSearch:
         """Return a search in a text index. See `View.search`."""

@@ -37,6 +37,7 @@ from faunadb.model.values import TRANSACTION_TIME, nested_values
 QUERY_CHARS_MAX = 1000
 QUERY_WORDS_MAX = 100
 CANDIDATE_STEPS = 4  # Reading a posting and scoring its document.
+SEARCHED_BYTES_PER_STEP = 256
 RARITY_FEATURE_LEVEL = 2  # An earlier member cannot resume a search with rarities.
 
 
@@ -88,8 +89,8 @@ class SearchSet(SetValue):
         if definition is None or definition.text is None or not definition.queryable:
             raise invalid_cursor()
 
-        def charge() -> None:
-            rt.charge(CANDIDATE_STEPS)
+        def charge(searched_bytes: int) -> None:
+            rt.charge(CANDIDATE_STEPS + searched_bytes // SEARCHED_BYTES_PER_STEP)
             rt.charge_bytes_read()
 
         rt.charge(len(self.text))

@@ -434,11 +434,12 @@ class View(Protocol):
         query: TextQuery,
         *,
         at: int | None,
-        charge: Callable[[], None],
+        charge: Callable[[int], None],
         records_counts: bool,
     ) -> Search:
         """Return a search in a text index. `charge` is called for each examined document.
 
+        Its argument is the number of bytes that are about to be searched for words or phrases.
         The entries that are only counted enter the read set if `records_counts` is true.
         """
         ...

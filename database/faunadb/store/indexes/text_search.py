@@ -32,6 +32,7 @@ _RANK = -keys.SUFFIX_BYTES - keys.ID_BYTES - 1  # The position of the rank in a 
 _ID = slice(_RANK + 1, -keys.SUFFIX_BYTES)
 _PASS_MATCHES = 16_000  # The matches that one pass over all word lists keeps.
 _READ_AHEAD = 8  # Most words have fewer postings, and then need no open scan.
+_FREE_SEARCH_BYTES = 4096  # The charge for a document includes searching this much.
 _EXHAUSTED = (0, -1)  # It stands for the latest posting of a list that has ended.
 # The documents that are counted for one term. If all terms are required, every match has the rare
 # ones, so their rarity matters less. Such a search also has less other work.
@@ -47,8 +48,9 @@ class TextSearch:
     """One search for `query` in one snapshot. `index` holds the numbers of a database and an index.
 
     `scan` yields the live versions in a key range, and `count` counts them up to a limit. `get`
-    returns the live version of a prefix, or None. `charge` is called before each scan and lookup.
-    It implements `view.Search`.
+    returns the live version of a prefix, or None. `charge` is called before each scan and lookup,
+    and with the number of bytes before they are searched for words or phrases. It implements
+    `view.Search`.
     """
 
     def __init__(
@@ -59,7 +61,7 @@ class TextSearch:
         scan: Scan,
         count: Count,
         get: Callable[[bytes], bytes | None],
-        charge: Callable[[], None],
+        charge: Callable[[int], None],
     ) -> None:
         self._index = index
         self._is_any = query.is_any
@@ -73,7 +75,8 @@ class TextSearch:
         self._scan = scan
         self._count = count
         self._get = get
-        self._charge = charge
+        self._charge = partial(charge, 0)
+        self._charge_bytes = charge
         self._rarities = dict.fromkeys(self._terms, 1)
         self._head = keys.index_prefix(*index)
         self._word_lists = self._head + WORD_LIST
@@ -117,6 +120,7 @@ class TextSearch:
         counts = [0] * len(terms)
         wanted = [(n, SEPARATOR + start) for n, term in enumerate(terms) for start in term]
         for _, word_list in islice(self._all_word_lists(), limit):
+            self._charge_searches(word_list, len(wanted))
             for number in {number for number, start in wanted if start in word_list}:
                 counts[number] += 1
         return counts
@@ -223,10 +227,11 @@ class TextSearch:
         assert isinstance(word_list, bytes)
         weights = known or {}
         present = []
+        self._charge_searches(word_list, len(self._terms))
         for terms, phrase in self._clauses:
             for term in terms:
                 if term not in weights:
-                    weights[term] = _best_weight(word_list, term)
+                    weights[term] = _best_weight(word_list, term, self._charge)
                 if not weights[term]:
                     if not self._is_any:
                         return None
@@ -236,11 +241,16 @@ class TextSearch:
         if any(phrase for _, phrase in present):
             self._charge()
             text = self._read(FOLDED_TEXT, doc_id) or b""
+            self._charge_searches(text, len(present))
             present = [(terms, phrase) for terms, phrase in present if phrase in text]
         if len(present) < (1 if self._is_any else len(self._clauses)):
             return None
         scored = {term for terms, _ in present for term in terms}
         return sum([weights[term] * self._rarities[term] for term in scored])
+
+    def _charge_searches(self, text: bytes, count: int) -> None:
+        if (size_bytes := count * len(text)) > _FREE_SEARCH_BYTES:
+            self._charge_bytes(size_bytes)
 
     def _read(self, kind: bytes, doc_id: int) -> bytes | None:
         """Return the `WORD_LIST` or the `FOLDED_TEXT` of a document, or None if it has none."""
@@ -329,12 +339,14 @@ def _posting(pair: Pair) -> Match:
     return key[_RANK] - WEIGHT_MAX, int.from_bytes(key[_ID])
 
 
-def _best_weight(word_list: bytes, term: Starts) -> int:
+def _best_weight(word_list: bytes, term: Starts, charge: Callable[[], None]) -> int:
     """Return the highest weight of the words that match `term`, or 0 if there is none."""
     rank = WEIGHT_MAX
     for start in term:
         end = 0
         while (found := word_list.find(SEPARATOR + start, end)) >= 0:
+            if end:  # A prefix can match every word.
+                charge()
             end = word_list.index(SEPARATOR, found + 1)
             rank = min(rank, word_list[end - 1])
     return WEIGHT_MAX - rank
