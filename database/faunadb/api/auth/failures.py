@@ -3,7 +3,6 @@
 A failed login aborts its transaction, so nothing can be counted in the database. Each member counts
 in memory, for the requests that it has received from clients.
 
-Guesses of a weak root secret are slowed down by a delay that grows with the recent invalid secrets.
 Wrong passwords are only reported here, because the leader limits them for the whole cluster.
 """
 
@@ -18,9 +17,6 @@ from faunadb.model.audit import Denial, top_level
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.node.requests import Outcome
 
-SECRETS_FREE = 20  # recent invalid secrets that cause no delay
-SECRET_STEP_S = 0.001  # the delay for each further one
-RECENT_SECRETS_MAX = SECRETS_FREE + 500
 REPORT_INTERVAL_S = 10.0
 # The entries in one report, for invalid secrets and for each top-level database. Further failures
 # are summed up by action.
@@ -42,21 +38,14 @@ class FailedAuthentications:
         self._audit = audit
         self._now_s = now_s
         self.totals = {"secret": 0, "password": 0}
-        self._recent_secrets = 0.0  # at `_last_secret_s`; one is forgotten each second
-        self._last_secret_s = 0.0
         self._unreported = Counter[tuple[str, str, _Target]]()  # by action, source and target
         self._entries = Counter[str]()  # in `_unreported`, by top-level database or ""
         self._next_report_s = 0.0
 
-    def secret_delay_s(self, source: str) -> float:
-        """Count an invalid secret from the address `source`, and return the delay for a guess."""
+    def count_secret(self, source: str) -> None:
+        """Count an invalid secret from the address `source`."""
         self.totals["secret"] += 1
         self._count("secret.reject", source)
-        now_s = self._now_s()
-        remembered = max(0.0, self._recent_secrets - (now_s - self._last_secret_s))
-        self._recent_secrets = min(remembered + 1, RECENT_SECRETS_MAX)
-        self._last_secret_s = now_s
-        return max(0.0, self._recent_secrets - SECRETS_FREE) * SECRET_STEP_S
 
     def count_passwords(self, response: QueryResponse, source: str) -> None:
         """Count the wrong passwords of a query from the address `source`."""

@@ -67,7 +67,6 @@ class Authenticator:
         """Accept exactly these root secrets from now on."""
         assert all(secrets), "a root secret must not be empty"
         self._roots = tuple(secret.encode() for secret in secrets)
-        self.has_weak_root_secret = any(map(root_secret_weakness, secrets))
         self._jwts.clear()
         self._callers.clear()
         for callback in self.on_change:

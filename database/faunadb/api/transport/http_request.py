@@ -166,10 +166,10 @@ class HttpRequest(Request, kw_only=True):
         state.in_flight.remove(self)
         state.durations.add(state.now_s() - self._dispatched_s)
         is_throttled = isinstance(response, Response) and response.throttled
-        is_rejection = isinstance(response, Response) and response.status == 401
-        delay_s = self._count_rejection() if is_rejection else 0.0
-        if delay_s or (is_throttled and not self._is_client_shared):
-            asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, self._end, send, response)
+        if isinstance(response, Response) and response.status == 401:
+            state.failures.count_secret(self.source)
+        if is_throttled and not self._is_client_shared:
+            asyncio.get_running_loop().call_later(THROTTLE_S, self._end, send, response)
         else:
             self._end(send, response)
 
@@ -178,11 +178,6 @@ class HttpRequest(Request, kw_only=True):
         """Whether other users may be waiting for this connection. A web page has only one user."""
         is_declared = self.headers.get("x-fauna-shared-client") in ("1", "true")
         return is_declared and "origin" not in self.headers
-
-    def _count_rejection(self) -> float:
-        """Count an invalid secret, and return the seconds for which to delay the response."""
-        delay_s = self.state.failures.secret_delay_s(self.source)
-        return delay_s if self.state.routes.authenticator.has_weak_root_secret else 0.0
 
     def _end(self, send: Send, response: AnyResponse) -> None:
         try:

@@ -14,27 +14,22 @@ SHARED = [{"x-fauna-shared-client": value} for value in ("1", "true")]
 FOREVER_S = 3600.0
 
 
-def post(server, headers, body=query_body("1"), path="/query/1", timeout_s=TIMEOUT_S):  # noqa: B008 - immutable
+def post(server, headers, body=query_body("1"), path="/query/1"):  # noqa: B008 - immutable
     headers = {"authorization": "Bearer secret", **headers}
     url = server.url + path
-    return httpx.post(url, content=body, headers=headers, timeout=timeout_s, trust_env=False)
+    return httpx.post(url, content=body, headers=headers, timeout=TIMEOUT_S, trust_env=False)
 
 
 @pytest.mark.parametrize("secret", [KEY, "x", f"{SECRET}:nonsense"])
-def test_invalid_secret_is_delayed_only_while_a_root_secret_is_weak(secret):
-    headers = {"authorization": f"Bearer {secret}"}
+def test_invalid_secret_of_a_shared_client_is_counted_and_not_delayed(monkeypatch, secret):
+    monkeypatch.setattr(http_request, "THROTTLE_S", FOREVER_S)
+    headers = {"authorization": f"Bearer {secret}", **SHARED[0]}
     with running_server() as server:
         server.database.knows_keys = False
         server.database.outcome = QueryResponse(401, b"{}", "", 0, 0)
-        state = server.http_server.state
-        state.failures.secret_delay_s = lambda _: FOREVER_S
 
-        state.routes.authenticator.set_root_secrets([SECRET])
         assert 401 == post(server, headers).status_code
-
-        state.routes.authenticator.set_root_secrets([SECRET, "secret"])
-        with pytest.raises(httpx.TimeoutException):
-            post(server, headers, timeout_s=0.2)
+        assert 1 == server.http_server.state.failures.totals["secret"]
 
 
 @pytest.mark.parametrize("headers", SHARED)

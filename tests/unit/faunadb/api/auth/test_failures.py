@@ -1,4 +1,4 @@
-"""Tests of the counting and throttling of failed authentication, in virtual time."""
+"""Tests of the counting of failed authentication, in virtual time."""
 
 from typing import Any
 
@@ -18,25 +18,13 @@ class Failures(FailedAuthentications):
         super().__init__(lambda *entry: self.entries.append(entry), lambda: self.time_s)
 
 
-def test_delay_of_invalid_secrets_grows_and_ends() -> None:
-    failures = Failures()
-
-    delays = [failures.secret_delay_s(PROXY) for _ in range(2000)]
-
-    assert delays == sorted(delays)
-    assert (0, 0.5) == (delays[19], delays[-1])
-    assert 0.5 == failures.secret_delay_s("10.0.0.2")
-    failures.time_s += 600
-    assert 0 == failures.secret_delay_s(PROXY)
-
-
 def test_reports_are_bounded_and_count_every_failure() -> None:
     failures = Failures()
     checks = PasswordCheck("/", 7, False), PasswordCheck("/", 8, True)
     failures.count_passwords(QueryResponse(200, b"", "", 0, 0, password_checks=checks), PROXY)
     failures.report_if_due()
     for number in range(1000):
-        failures.secret_delay_s(f"2001:db8::{number:x}")
+        failures.count_secret(f"2001:db8::{number:x}")
         failures.report_if_due()
     fields = {"source": PROXY, "database": "/", "credential": "7", "count": 1}
     assert [("password.reject", fields)] == failures.entries

@@ -210,7 +210,6 @@ def test_random_frames_raise_no_exception_and_leak_nothing() -> None:
 
     async def main() -> None:
         async with memory_server(database, limits) as server:
-            server.state.failures.secret_delay_s = lambda _: 0.0
             for _ in range(FUZZ):
                 database.held, database.knows_keys = rng.choice([None, []]), rng.random() < 0.5
                 data = bytearray(b"".join(random_frames(rng)))
