@@ -1,29 +1,47 @@
 """The order in which long queries get a worker, and the preemption of those that hold too many.
 
-A free worker goes to the tenant that holds the fewest, at each level of the tree of tenants. That
-is not enough, because one job can hold a worker for minutes. If a job has waited for `WAIT_S`, the
-job of another tenant is therefore stopped and queued again, provided that this tenant
+A free worker goes to the tenant that holds the fewest, at each level of the tree of tenants. Within
+a database, each key and each user is a tenant, and so are the logins of each key. Logins go first.
+All users together get one turn, which goes to the one that has used the least worker time.
 
-- holds at least two more workers than the waiting one, or
-- has had the worker for `LONG_S`, while the waiting one holds none.
+That is not enough, because one job can hold a worker for minutes. Once a job has waited for
+`WAIT_S`, a running job may be stopped and queued again. A job is long after `LONG_S`. Two tenants
+are compared at the first level at which they differ. The visitors of a login are the users of its
+database and the other queries of its own key, if that has a user-defined role.
 
-A restart costs CPU time, so the preempted tenant then leaves one worker free for `RESTRAINT_S`.
+       running jobs                    waiting job                   job that stops
+    -  ------------------------------  ----------------------------  ------------------------------
+    1  A tenant holds two more         Any                           The tenant's youngest job
+       workers than the waiting one.
+    2  Another tenant has a long job.  Its tenant holds no worker,   The youngest such job
+                                       and it was never stopped.
+    3  As in 1 or 2, and an older      As in 1 or 2                  The older job instead
+       job of a limited caller in
+       that job's database has used
+       twice as much worker time.
+    4  As in 1 or 2, but only the      A login                       The oldest, if it is a visitor
+       oldest job qualifies.           Any other                     None
+    5  As in 1 or 2, but the job is    A limited caller of the       None
+       a login.                        login's database
+    6  A confined visitor has a long   Another visitor that has      The long job
+       job, and at most one worker     used less than half as much
+       is free.                        worker time
+    7  All workers have long jobs,     One of the same database      The youngest job of that
+       and no case above stops one.    that is expected to be        database, except for a login
+                                       `MUCH_SHORTER`
 
-A tenant's own reports must not stop its other queries either. If no other tenant has to give way, a
-job that has run for `LONG_S` gives way to a much shorter job of the same tenant or database. Its
-tenant then leaves the last worker to shorter jobs, for as long as they keep arriving.
+Case 7 keeps a tenant's reports from stopping its short queries, which all need a worker after a
+stall (`overload/stalls.py`). It stops the oldest job only once. For another limited caller, whose
+job may only seem short, it stops a job only once, and only if the database has no other worker.
 
-Within a database, each key and each user is a tenant, and so are the logins of each key. Logins go
-first. All users together get one turn, which goes to the one that has used the least worker time.
+A restart costs CPU time, so the stopped tenant then leaves the last worker free for `RESTRAINT_S`.
+A server key may still use it for shorter jobs, and so may any tenant after case 7.
 
-Replacing a worker can take seconds. Once a login has had to wait for visitors, which are the users
-and the login's own key, they are therefore confined: they leave the last worker free, and displace
-each other instead.
+Replacing a worker can take seconds. Once a login has had to wait for visitors, they are therefore
+confined for `CONFINEMENT_S`: they leave the last worker free, and displace each other instead.
 
-Invariants: the job that has run longest is not preempted, so that every job finishes eventually.
-It gives way only once to a shorter job, and only if no younger job can.
-A stranger must not occupy that place, so a limited caller loses it to a job of its own database
-whose caller has used much less time. A visitor also loses it to a login that has no other worker.
+Invariants: apart from cases 3, 4, 6 and 7, the oldest job is not stopped, so every job finishes
+eventually. A stranger cannot keep that place.
 """
 
 import math
