@@ -147,6 +147,7 @@ nav:
           - runbooks/FaunaMemberNoLeader.md
       - Queries and load:
           - runbooks/FaunaMemberOverloaded.md
+          - runbooks/FaunaMemberStalledByQuery.md
           - runbooks/FaunaMemberHighLatency.md
           - runbooks/FaunaMemberQueriesFailing.md
           - runbooks/FaunaMemberInternalErrors.md

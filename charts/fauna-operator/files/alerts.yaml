@@ -356,6 +356,13 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} refuses requests because its {{ $labels.queue }} queue is overloaded'
           runbook_url: RUNBOOKS/FaunaMemberOverloaded.md
+      - alert: FaunaMemberStalledByQuery
+        expr: 'increase(faunadb_evaluation_stalls_total[15m]) > 0'
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A query stalled {{ $labels.namespace }}/{{ $labels.pod }}, so its callers were moved to worker processes'
+          runbook_url: RUNBOOKS/FaunaMemberStalledByQuery.md
       - alert: FaunaMemberQueriesFailing
         expr: |-
           sum without (status) (rate(faunadb_query_failures_total{status=~"440|5.."}[5m]))

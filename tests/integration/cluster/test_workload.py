@@ -17,6 +17,7 @@ pytestmark = pytest.mark.process
 def assert_flawless(members: Cluster, report: Any) -> None:
     assert [] == [each.last_line() for each in members.members if each not in members.alive]
     assert {0} == {each.metric("faunadb_internal_errors_total") for each in members.members}
+    assert {0} == {each.metric("faunadb_evaluation_stalls_total") for each in members.members}
     assert {} == report["error_examples"]
     assert report["passed"]
     assert report["total"]["succeeded"] > 10 * report["total"]["aborted"]

@@ -570,6 +570,17 @@ FaunaAuditBudgetExceeded:
     series:
       faunadb_audit_budget_exceeded_total{MEMBER, budget="logins"}: 1
 
+FaunaMemberStalledByQuery:
+  - name: a new stall
+    at: 2
+    series:
+      faunadb_evaluation_stalls_total{MEMBER}: 0 0 1
+    fires: MEMBER
+  - name: an old stall
+    at: 2
+    series:
+      faunadb_evaluation_stalls_total{MEMBER}: 1
+
 FaunaAuditLogBlocked:
   - name: waiting entries
     at: 2
