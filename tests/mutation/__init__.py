@@ -27,6 +27,7 @@ from mutation.planner import MUTATIONS as PLANNER
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
 from mutation.resources import MUTATIONS as RESOURCES
+from mutation.stalls import MUTATIONS as STALLS
 from mutation.standby import MUTATIONS as STANDBY
 from mutation.state import MUTATIONS as STATE
 from mutation.stores import MUTATIONS as STORES
@@ -39,6 +40,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *NODE,
     *PAUSES,
     *COMMIT_TIME,
+    *STALLS,
     *STATE,
     *TRANSACTIONS,
     *BATCHES,

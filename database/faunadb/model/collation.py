@@ -17,7 +17,9 @@ every index with values until it is rebuilt (safety rule 13 in `docs/internals/s
 """
 
 import re
+import sys
 import unicodedata
+from array import array, typecodes
 from codecs import charmap_decode, utf_16_be_encode
 from functools import cache
 from itertools import groupby
@@ -26,6 +28,7 @@ from pyuca.collator import Collator_10_0_0
 
 COLLATION_VERSION = 1
 COLLATED_CHARS_MAX = 256
+_CHARACTER_TYPE = "w" if "w" in typecodes else "u"  # of an `array`; Python 3.13 has renamed it
 
 _END = b"\x01"
 _SECONDARY_SHIFT = 0x0200  # Keeps both bytes of the common weight 0x20 above the separator.
@@ -146,8 +149,8 @@ def _weights(text: str) -> tuple[int, ...]:
 
 def code_unit_key(text: str) -> StringKey:
     """Return a key that sorts as `<` and `order` sort strings, which is by UTF-16 code unit."""
-    if not text.isascii():
-        text = _SUPPLEMENTARY.sub(_surrogate_pair, text)
+    if not text.isascii() and _SUPPLEMENTARY.search(text):
+        text = _with_surrogate_pairs(text)
     return StringKey(escaped(text.encode("utf-8", "surrogatepass")))
 
 
@@ -156,9 +159,12 @@ def after_prefix(prefix: str) -> StringKey:
     return StringKey(code_unit_key(prefix)[:-1] + b"\xff")
 
 
-def _surrogate_pair(match: re.Match[str]) -> str:
-    high, low = divmod(ord(match[0]) - 0x10000, 0x400)
-    return chr(0xD800 + high) + chr(0xDC00 + low)
+def _with_surrogate_pairs(text: str) -> str:
+    """Return a string with one character for each UTF-16 code unit, without a loop in Python."""
+    units = array("H", text.encode("utf-16", "surrogatepass"))[1:]  # without the byte order mark
+    widened = array("H", bytes(4 * len(units)))
+    widened[sys.byteorder == "big" :: 2] = units
+    return array(_CHARACTER_TYPE, widened.tobytes()).tounicode()
 
 
 def escaped(raw: bytes) -> bytes:

@@ -50,7 +50,7 @@ from faunadb.fql.documents.writes import (
 )
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
-from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.budget import READ_STEPS, STEP_BYTES
 from faunadb.fql.runtime.documents import (
     RESERVED_FIELDS,
     document_value,
@@ -324,12 +324,18 @@ def charge_hash(rt: Runtime) -> None:
         rt.charge(PASSWORD_STEPS)
 
 
+def charge_digest(rt: Runtime, password: str) -> None:
+    """Charge for `digest_of`, which writes a character that is not ASCII as up to ten."""
+    rt.charge(len(password) * (1 if password.isascii() else 10) // STEP_BYTES)
+
+
 def hash_password(rt: Runtime, stored: Fields) -> Fields:
     """Replace the `password` field, if there is one, with `password_hash`."""
     password = stored.pop("password", None)
     if password is None:
         return stored
     state = rt.context.passwords or PasswordState()
+    charge_digest(rt, password)
     hashed = state.take_new_hash(password)
     if not is_current(hashed):
         charge_hash(rt)

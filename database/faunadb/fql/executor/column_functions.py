@@ -142,6 +142,8 @@ def _includes(rt: Runtime, method: Method, arrays: Column, wanted: Column) -> Co
         lists = [list(map(_identity_of, items)) for items in lists]
     elif not kinds <= _EQUAL_ALIKE[0] or not _are_short(wanted):
         return None
-    if type(arrays) is Repeated:
-        return Column(list(map(set(lists[0]).__contains__, keys)), {bool})
-    return Column(list(map(operator.contains, lists, keys)), {bool})
+    if type(arrays) is not Repeated:
+        return Column(list(map(operator.contains, lists, keys)), {bool})
+    if str in kinds and not _are_short(elements):  # A set compares its elements with each other.
+        return None
+    return Column(list(map(set(lists[0]).__contains__, keys)), {bool})

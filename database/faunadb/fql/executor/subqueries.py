@@ -252,8 +252,9 @@ def call_method(
     if type(method) is not Method or method.effect != READ or rt.effect_limit < READ:
         return None
     if method.name == "firstWhere" and len(arguments) == 1:
-        where = METHODS[next(iter(this.kinds()))].get("where")
-        if where is None or not this.kinds() <= {Collection, *_SHAPES}:
+        if not this.kinds() <= {Collection, *_SHAPES}:
+            return None
+        if (where := METHODS[next(iter(this.kinds()))].get("where")) is None:
             return None
         sets = [where(rt, row[0], row[1:]) for row in rows_of([this, *arguments], this.size)]
         return call_method(rt, METHODS[WhereSet]["first"], Column(sets), ())

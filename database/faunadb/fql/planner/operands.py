@@ -274,8 +274,8 @@ class Resolver:
         return value if type(value) is list else None
 
     def _range(self, path: Path, relation: Relation, value: Any) -> Formula:
-        if type(value) is str:
-            self._rt.charge(len(value) // STEP_BYTES)
+        if type(value) is str:  # The key of a character can have six bytes.
+            self._rt.charge(len(value) * (1 if value.isascii() else 6) // STEP_BYTES)
         if (between := range_of(path, relation, value)) is None:
             return self._fields.unusable(
                 "a range must have a number, a string, a time or a date", path

@@ -37,6 +37,7 @@ from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
 from faunadb.unicode import masked
 
 COMPARED_CHARS_PER_STEP = 1024
+_ENCODED_CHARS_PER_STEP = 128  # for `utf16`, which is slow for unpaired surrogates
 _INTEGERS = frozenset({int, Long})
 _NUMBERS = frozenset({int, Long, float})
 _NAMED = frozenset({Module, Collection})
@@ -127,6 +128,7 @@ def _equal_parts(rt: Runtime, left: Any, right: Any, relation: _Relation) -> boo
         rt.charge(len(left) >> 2)
         if kind is list:
             return all(relation(rt, a, b) for a, b in zip(left, right, strict=True))
+        rt.charge((len(left) >> 1) + sum(map(len, left)) // COMPARED_CHARS_PER_STEP)  # the keys
         return bool(left.keys() == right.keys()) and all(
             relation(rt, value, right[key]) for key, value in left.items()
         )
@@ -216,6 +218,8 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
             rt.charge(length // COMPARED_CHARS_PER_STEP)
         if left.isascii() and right.isascii():
             return _three_way(left, right)
+        if length >= _ENCODED_CHARS_PER_STEP:
+            rt.charge(length // _ENCODED_CHARS_PER_STEP)
         return _three_way(utf16(left), utf16(right))
     if (a in _NUMBERS or a is Id) and (b in _NUMBERS or b is Id):
         return _three_way(_number_key(_as_number(left)), _number_key(_as_number(right)))

@@ -39,6 +39,8 @@ from faunadb.model.times import format_date, format_time
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid, utf16_length
 
 _COPIED_CHARS_PER_STEP = 256  # Each level of nesting copies the text of the levels inside it.
+# UTF-16 encodes a surrogate a hundred times as slowly as a character, also in each later use.
+_SURROGATE_STEPS = 2
 
 
 def string_too_large(length: int) -> QueryError:
@@ -61,10 +63,10 @@ def joined(rt: Runtime, separator: str, parts: Sequence[str]) -> str:
     length = sum(map(len, parts))
     if length > STEP_BYTES:
         charge_string(rt, length)
-    return checked_string(separator.join(parts))
+    return checked_string(rt, separator.join(parts))
 
 
-def checked_string(text: str) -> str:
+def checked_string(rt: Runtime, text: str) -> str:
     """Return a newly built string with adjacent surrogate halves combined.
 
     Raises `value_too_large` if it is longer than `STRING_UNITS_MAX` UTF-16 code units.
@@ -73,10 +75,15 @@ def checked_string(text: str) -> str:
         try:
             text.encode()
         except UnicodeEncodeError:
+            rt.charge(_SURROGATE_STEPS * _surrogate_count(text))
             text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
     if len(text) > STRING_UNITS_MAX // 2 and utf16_length(text) > STRING_UNITS_MAX:
         raise string_too_large(utf16_length(text))
     return text
+
+
+def _surrogate_count(text: str) -> int:
+    return len(text) - len(text.encode(errors="ignore").decode())
 
 
 def display(rt: Runtime, value: Any) -> str:
@@ -114,7 +121,7 @@ def _debug(rt: Runtime, value: Any, *, nested: bool) -> str:
         case _:
             raise AssertionError(f"cannot format a value of type {type(value).__name__}")
     rt.charge(len(text) // _COPIED_CHARS_PER_STEP)
-    return checked_string(text)
+    return checked_string(rt, text)
 
 
 def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:

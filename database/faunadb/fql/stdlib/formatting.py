@@ -85,7 +85,7 @@ def pad_start(rt: Runtime, this: str, length: int, padding: str = " ") -> str:
 
     "7".padStart(3, "0") // => "007"
     """
-    return checked_string(_repeated(rt, padding, length - len(this)) + this)
+    return checked_string(rt, _repeated(rt, padding, length - len(this)) + this)
 
 
 @method("String#", "padEnd", *_PAD_SIGNATURES, extension=True)
@@ -94,7 +94,7 @@ def pad_end(rt: Runtime, this: str, length: int, padding: str = " ") -> str:
 
     "Emma".padEnd(7, ".") // => "Emma..."
     """
-    return checked_string(this + _repeated(rt, padding, length - len(this)))
+    return checked_string(rt, this + _repeated(rt, padding, length - len(this)))
 
 
 def _repeated(rt: Runtime, padding: str, length: int) -> str:
@@ -118,7 +118,7 @@ def join(rt: Runtime, this: list[Any], separator: str = ",") -> str:
         charge_string(rt, len(parts[-1]))
         length += len(separator) + len(parts[-1])
     charge_string(rt, max(0, length))
-    return checked_string(separator.join(parts))
+    return checked_string(rt, separator.join(parts))
 
 
 @method(
@@ -199,7 +199,9 @@ def _filled(rt: Runtime, pattern: str, parts: _Parts) -> str:
         value = directive(parts)
         pieces += before, value if is_padded else value.lstrip("0") or "0"
     text = "".join(pieces) + text
-    return text if text.isascii() and len(text) <= _SHORT_PATTERN_CHARS else checked_string(text)
+    return (
+        text if text.isascii() and len(text) <= _SHORT_PATTERN_CHARS else checked_string(rt, text)
+    )
 
 
 def _parse(pattern: str, has_time: bool) -> tuple[list[tuple[str, Any, bool]], str]:

@@ -11,6 +11,7 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.runtime.budget import LOG_LINES_MAX, OverBudget
+from faunadb.fql.runtime.comparison import COMPARED_CHARS_PER_STEP
 from faunadb.fql.runtime.display import checked_string, debug, display, joined, type_name
 from faunadb.fql.runtime.documents import (
     SYSTEM_BY_NAME,
@@ -108,6 +109,8 @@ def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
                 "expected a string for the first element of each inner array, but saw type "
                 f"{type_name(pair[0])} at index {index}",
             )
+        if len(pair[0]) >= COMPARED_CHARS_PER_STEP:
+            rt.charge(len(pair[0]) // COMPARED_CHARS_PER_STEP)
         fields[pair[0]] = pair[1]
     return fields
 
@@ -289,7 +292,7 @@ def dbg(rt: Runtime, this: Any, value: Any) -> Any:
     // => 50
     // summary: info: 5
     """
-    _append_log(rt, checked_string(debug(rt, value)), long=True)
+    _append_log(rt, checked_string(rt, debug(rt, value)), long=True)
     return value
 
 

@@ -348,6 +348,7 @@ def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
     rt.require_rows("verify")
     state = rt.context.passwords or PasswordState()
     checks = state.checks
+    system_collections.charge_digest(rt, password)
     digest = digest_of(credential.data.get("password_hash"), password)
     key = credential.id, digest
     if key not in checks:

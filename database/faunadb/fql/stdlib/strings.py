@@ -61,7 +61,7 @@ def concat(rt: Runtime, this: str, other: str) -> str:
 
     "note".concat("book") // => "notebook"
     """
-    return checked_string(this + other)
+    return checked_string(rt, this + other)
 
 
 @method("String#", "endsWith", "(suffix: String) => Boolean", partial=True)
@@ -134,7 +134,7 @@ def insert(rt: Runtime, this: str, index: int, other: str) -> str:
     """
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
-    return checked_string(this[:index] + other + this[index:])
+    return checked_string(rt, this[:index] + other + this[index:])
 
 
 @method(
@@ -152,9 +152,9 @@ def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int 
         raise invalid_argument("count", "must be greater than or equal to 1")
     if not pattern:  # An empty pattern matches at the start every time.
         charge_string(rt, len(replacement) * amount)
-        return checked_string(replacement * amount + this)
+        return checked_string(rt, replacement * amount + this)
     charge_string(rt, len(replacement) * min(amount, this.count(pattern)))
-    return checked_string(this.replace(pattern, replacement, amount))
+    return checked_string(rt, this.replace(pattern, replacement, amount))
 
 
 @method("String#", "replaceAll", "(pattern: String, replacement: String) => String")
@@ -168,7 +168,7 @@ def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
             raise invalid_argument("pattern", "must not be empty")
         raise string_too_large(STRING_UNITS_MAX + 1)
     charge_string(rt, len(replacement) * this.count(pattern))
-    return checked_string(this.replace(pattern, replacement))
+    return checked_string(rt, this.replace(pattern, replacement))
 
 
 @method(
@@ -223,7 +223,7 @@ def to_lower_case(rt: Runtime, this: str) -> str:
 
     "Emma".toLowerCase() // => "emma"
     """
-    return checked_string(pinned(str.lower, this))
+    return checked_string(rt, pinned(str.lower, this))
 
 
 @method("String#", "toUpperCase", "() => String")
@@ -232,7 +232,7 @@ def to_upper_case(rt: Runtime, this: str) -> str:
 
     "Emma".toUpperCase() // => "EMMA"
     """
-    return checked_string(pinned(str.upper, this))
+    return checked_string(rt, pinned(str.upper, this))
 
 
 MARKS_ON_LOOP_MAX = 100  # in a row; normalization sorts them in quadratic time
@@ -259,9 +259,9 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
         case "NFKCCaseFold":
             if this.isascii():
                 return this.lower()
-            return checked_string(pinned(_nfkc_casefold, this))
+            return checked_string(rt, pinned(_nfkc_casefold, this))
         case "NFC" | "NFD" | "NFKC" | "NFKD":
-            return checked_string(pinned(partial(unicodedata.normalize, form), this))
+            return checked_string(rt, pinned(partial(unicodedata.normalize, form), this))
     raise invalid_argument(
         "format", "expected a casefold format (one of NFKCCaseFold, NFC, NFD, NFKC, or NFKD)"
     )

@@ -44,27 +44,28 @@ NON_FINITE_DOUBLES = {
 _DOUBLES = {"NaN": "Math.NaN", "Infinity": "Math.Infinity", "-Infinity": "-Math.Infinity"}
 _INDENT = "  "
 _HEREDOC_DELIMITERS = ("END", *(f"END{number}" for number in range(10)))
-_ESCAPES = str.maketrans(
-    {
-        "\\": "\\\\",
-        '"': '\\"',
-        "'": "\\'",
-        "`": "\\`",
-        "\0": "\\0",
-        "\n": "\\n",
-        "\r": "\\r",
-        "\t": "\\t",
-        "\v": "\\v",
-        "\b": "\\b",
-        "\f": "\\f",
-        "#": "\\#",
-    }
-)
+_ESCAPES = {
+    "\\": "\\\\",  # This comes first, because the others add backslashes.
+    '"': '\\"',
+    "'": "\\'",
+    "`": "\\`",
+    "\0": "\\0",
+    "\n": "\\n",
+    "\r": "\\r",
+    "\t": "\\t",
+    "\v": "\\v",
+    "\b": "\\b",
+    "\f": "\\f",
+    "#": "\\#",
+}
 
 
 def quote(text: str) -> str:
     """Return `text` as a double-quoted string literal."""
-    return f'"{text.translate(_ESCAPES)}"'
+    for char, escape in _ESCAPES.items():  # `translate` is far slower for a long text.
+        if char in text:
+            text = text.replace(char, escape)
+    return f'"{text}"'
 
 
 def format_key(name: str) -> str:

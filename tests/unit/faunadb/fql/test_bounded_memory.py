@@ -8,7 +8,6 @@ Evaluations run with a clock that stands still, so the time limit cannot hide a 
 import contextlib
 import gc
 import json
-import re
 import time
 import tracemalloc
 from collections.abc import Callable, Iterable, Iterator
@@ -30,7 +29,7 @@ from faunadb.fql.runtime.budget import (
     OverBudget,
 )
 from faunadb.fql.runtime.operators import OPERATORS
-from faunadb.fql.runtime.registry import DECLARATIONS, parse_signature
+from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.syntax import nodes
 from faunadb.fql.wire.tagged import Format
@@ -44,6 +43,7 @@ from faunadb.node.query.program_cache import PreparedQuery
 from faunadb.node.requests import Caller, FeedRequest, Query
 from faunadb.text import MESSAGE, SUMMARY
 from support.fql import shapes
+from support.fql.built_in_calls import combinations, member_uses
 from support.fql.engine_store import EngineStore, caller_of
 from support.fql.requests import fql_query
 from support.node.evaluations import evaluation_reader
@@ -237,31 +237,16 @@ def excesses(
 
 
 def repeated(expression: str, *slots: list[str]) -> Iterator[str]:
-    """Yield queries that keep many results of `expression`, with samples for `v0`, `v1` and so on.
-
-    Each sample is tried with harmless values in the other slots, and with the samples beside it.
-    """
-    rows = [[slot[n % len(slot)] for slot in slots] for n in range(max(map(len, slots), default=1))]
-    for position, slot in enumerate(slots):
-        rows += [[*rows[0][:position], sample, *rows[0][position + 1 :]] for sample in slot]
-    for row in rows:
+    """Yield queries that keep many results of `expression`, with samples for `v0`, `v1`, ..."""
+    for row in combinations(slots):
         bindings = "".join(f"let v{n} = {sample}\n" for n, sample in enumerate(row))
         yield f"{bindings}[{times('0', REPEATS)}].map(_ => {expression})"
 
 
 def calls(owner: str) -> Iterator[str]:
     """Yield queries for every overload of every member of `owner`."""
-    receivers = SAMPLES[owner.removesuffix("#")] if owner.endswith("#") else [owner or "FQL"]
-    for name, declaration in DECLARATIONS[owner].items():
-        for signature in declaration.types:
-            if not signature.startswith("("):
-                yield from repeated(f"v0.{name}", receivers)
-                continue
-            kinds = [parameter.type for parameter in parse_signature(signature).parameters]
-            slots = [SAMPLES[re.sub(r"F\d", "Function", kind)] for kind in kinds]
-            listed = ", ".join(f"v{n + 1}" for n in range(len(slots)))
-            call = {"()": f"v0({listed})", "[]": f"v0[{listed}]"}.get(name, f"v0.{name}({listed})")
-            yield from repeated(call, receivers, *slots)
+    for expression, slots in member_uses(owner, SAMPLES):
+        yield from repeated(expression, *slots)
 
 
 @pytest.mark.sampled(1)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from faunadb.model.collation import COLLATION_VERSION, string_key
+from faunadb.model.collation import COLLATION_VERSION, code_unit_key, escaped, string_key
 from faunadb.model.values import TRANSACTION_TIME, Long, Time, Value, resolved
 from faunadb.store.keyspace.key_encoding import (
     array_prefix,
@@ -166,6 +166,15 @@ def test_transaction_time_has_no_key_until_resolved() -> None:
 def test_successor_skips_trailing_ff_bytes() -> None:
     assert b"b" == successor(b"a\xff\xff")
     assert b"ab" == successor(b"aa")
+
+
+@example("\ufeff\U0001f600\ud83d\x00\uffff\U0010ffff\ude00")
+@given(st.text(st.characters()))
+def test_code_unit_key_encodes_each_unit_separately(text: str) -> None:
+    raw = text.encode("utf-16-be", "surrogatepass")
+    units = "".join(chr(raw[n] << 8 | raw[n + 1]) for n in range(0, len(raw), 2))
+
+    assert escaped(units.encode("utf-8", "surrogatepass")) == code_unit_key(text)
 
 
 def test_sort_keys_change_only_with_the_collation_version() -> None:
