@@ -111,14 +111,14 @@ def test_pipelined_requests_are_answered_in_order(server: ServerThread) -> None:
     assert [str(n).encode() for n in range(1000)] == results
 
 
-def test_pipelined_request_waits_for_a_delayed_401(server: ServerThread) -> None:
-    """The 401 response is delayed, and the next response must not overtake it."""
-    unauthorized = http1_query("0").replace(b"Bearer secret", b"Bearer nobody")
+def test_pipelined_request_waits_for_a_delayed_response(server: ServerThread) -> None:
+    """The 400 response is delayed, and the next response must not overtake it."""
+    invalid = http1_query("0", b"x-format: nonsense\r\n")
     with connected(server) as sock:
-        sock.sendall(unauthorized + http1_query("1", b"connection: close\r\n"))
+        sock.sendall(invalid + http1_query("1", b"connection: close\r\n"))
         received = until_closed(sock)
 
-    assert [b"401", b"200"] == re.findall(rb"HTTP/1.1 (\d+)", received)
+    assert [b"400", b"200"] == re.findall(rb"HTTP/1.1 (\d+)", received)
 
 
 def test_client_may_half_close_after_its_request(server: ServerThread) -> None:
