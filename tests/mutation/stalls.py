@@ -23,7 +23,7 @@ MUTATIONS = (
     Mutation(
         name="compilation can stall a member again",
         file="node/state/reads.py",
-        old="if not stalls.may_compile(call.query):",
+        old="if stalls.is_barred(call.query, Stage.COMPILATION):",
         new="if False:",
         test=f"{STALLS}::test_compilation_stalls_a_member_only_once",
     ),

@@ -48,9 +48,7 @@ class Call(msgspec.Struct, eq=False):
     on_done: "Callable[[Call, Any], None]" = _reply_once  # or `Router._on_done`
     id: int = 0
     began_s: float = 0.0
-    queued_s: float = (
-        0.0  # before it was parsed. Its client has waited, so its timeout includes it.
-    )
+    queued_s: float = 0.0  # before it was parsed; its timeout includes this time
     successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
     first: "Call | None" = None  # the first attempt of a write that was sent again, until it ends
     is_cancelled: bool = False

@@ -719,13 +719,20 @@ class Leader:
     def _propose_with_final_entries(self, write: Call, evaluated: Evaluated, ts: int) -> None:
         """Compute the entries that depend on `ts`, and check the write again (safety rule 52)."""
         share = _share(write.query, evaluated)
+        outcome: Evaluated | TooManyPending = evaluated
 
         def steps() -> Iterator[Writes]:
-            nonlocal evaluated
-            evaluated = yield from self._tip.with_final_entries(write.query, evaluated, ts)
+            nonlocal outcome
+            try:
+                outcome = yield from self._tip.with_final_entries(write.query, evaluated, ts)
+            except TooManyPending as refusal:
+                outcome = refusal.with_traceback(None)
 
         def propose(_: Writes) -> None:
-            self._check_and_propose(write, evaluated, ts)
+            if isinstance(outcome, Evaluated):
+                self._check_and_propose(write, outcome, ts)
+            else:
+                write.done(outcome)
 
         remaining = steps()
         if next(remaining, None) is None:

@@ -11,13 +11,13 @@ itself (the first entry of a term, configuration changes) appear as gaps and con
 
 from collections import Counter, deque
 from collections.abc import Callable, Generator, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import cast
 
 import msgspec
 
-from faunadb.errors import FaunaError, QuotaExceeded
+from faunadb.errors import FaunaError, QuotaExceeded, TooManyPending
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
@@ -25,7 +25,9 @@ from faunadb.model.schema import Schema
 from faunadb.node.call import Call
 from faunadb.node.freeing import free_later
 from faunadb.node.leader.final_entries import finalize
+from faunadb.node.leader.write_errors import SCHEMA_LOADING, STALLED_COMMIT
 from faunadb.node.overload.pauses import Evaluation, Failure
+from faunadb.node.overload.stalls import Stage
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Evaluated, Query
@@ -62,6 +64,7 @@ from faunadb.store.writes.increments import with_totals, with_totals_in_steps
 # and each page may need a disk read.
 BACKGROUND_STEP_S_MAX = 0.005
 STEP_DOCUMENTS_MAX = 100  # The pending documents of one step, which has the same time limit.
+SCHEMA_STEPS_MAX = 40  # in which a commit loads a large schema
 SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
@@ -268,14 +271,10 @@ class LeaderTip:
         """Compute the pending entries of the transaction that is proposed next (safety rule 52).
 
         Yield an empty part after each step. A small transaction needs only one, and yields nothing.
+        Raises `TooManyPending` instead of holding the other writes for too long.
         """
-        while True:
-            try:
-                reader = MeteredReader(self._view().tip, self._clock.monotonic_s)
-                schema = self._schema(reader, ts, evaluated.effects.database)
-                break
-            except OverBudget:
-                yield ()  # A large schema is being loaded.
+        stalls = self._state.run_queue.evaluations.stalls
+        schema = yield from self._schema_in_steps(evaluated.effects.database, ts)
         pieces = finalize(
             query,
             evaluated,
@@ -284,16 +283,28 @@ class LeaderTip:
             tip=lambda: self._view().tip,
             on_internal_error=self._engine.on_internal_error,
         )
-        while True:
+        while not stalls.is_barred(query, Stage.COMMIT):
             is_late = _is_late(self._clock)
-            for _ in range(STEP_DOCUMENTS_MAX):
-                try:
+            stalls.begin_turn()
+            try:
+                for _ in range(STEP_DOCUMENTS_MAX):
                     next(pieces)
-                except StopIteration as end:
-                    return cast("Evaluated", end.value)
-                if is_late():
-                    break
+                    if is_late():
+                        break
+            except StopIteration as end:
+                return cast("Evaluated", end.value)
+            finally:
+                stalls.end_turn(query, Stage.COMMIT)
             yield ()
+        raise TooManyPending(STALLED_COMMIT, retry_after_s=60)
+
+    def _schema_in_steps(self, scope: int, ts: int) -> Generator[Writes, None, Schema]:
+        for _ in range(SCHEMA_STEPS_MAX):
+            with suppress(OverBudget):
+                reader = MeteredReader(self._view().tip, self._clock.monotonic_s)
+                return self._schema(reader, ts, scope)
+            yield ()
+        raise TooManyPending(SCHEMA_LOADING, retry_after_s=1)  # A retry continues the load.
 
     def with_totals(self, evaluated: Evaluated, ts: int) -> Evaluated:
         """Resolve the increments of the transaction that is proposed next (safety rule 40)."""

@@ -50,6 +50,15 @@ THROTTLED = (
     f"response there for {REQUEST_HORIZON_US // 1_000_000} s. Retry later, delete more documents "
     "in each query, or return less data."
 )
+STALLED_COMMIT = (
+    "The write was not applied. An indexed computed field that reads `TransactionTime()` has "
+    "stalled the leader, which refuses such writes from these callers for ten minutes. Simplify "
+    "the field, or store `Time.now()` instead."
+)
+SCHEMA_LOADING = (
+    "The write was not applied, because the leader was still loading the database's large schema. "
+    "Retry."
+)
 BACKLOG_FULL = (
     f"The leader has more than {UNCOMMITTED_BYTES_MAX >> 20} MiB of uncommitted writes. "
     "Retry later."

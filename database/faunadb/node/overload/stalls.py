@@ -20,7 +20,7 @@ are at most `MOVED_S / STALL_S` entries.
 """
 
 from collections.abc import Callable
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
 from typing import NamedTuple
 
 from faunadb.node.requests import Query
@@ -43,6 +43,18 @@ class Moved(StrEnum):
     UNVERIFIED = "unverified"
 
 
+class Stage(Flag):
+    """The work that the event loop does with a caller's code.
+
+    Any stall ends the evaluations of its callers there. Their other work has no equal replacement,
+    so it ends only after a stall in that work.
+    """
+
+    EVALUATION = auto()  # A worker does it instead.
+    COMPILATION = auto()  # Without it, a read takes the path of a write, which loads the leader.
+    COMMIT = auto()  # Without it, a write with pending index entries is refused (safety rule 52).
+
+
 class Stall(NamedTuple):
     """A turn of `query` that has used `cpu_s` without a pause."""
 
@@ -61,7 +73,7 @@ class _Party(NamedTuple):
 
 class _Move(NamedTuple):
     until_s: float
-    includes_compilation: bool
+    stages: Stage
 
 
 class Stalls:
@@ -90,29 +102,26 @@ class Stalls:
         """Return whether only a worker may evaluate `query`."""
         return bool(self._moves and self._moves_of(query))
 
-    def may_compile(self, query: Query) -> bool:
-        """Return whether the event loop may compile `query`, to find out whether it only reads.
-
-        Otherwise it takes the path of a write. That loads the leader, so it applies only to callers
-        who have caused a stall in a compilation.
-        """
-        return not (self._moves and any(m.includes_compilation for m in self._moves_of(query)))
+    def is_barred(self, query: Query, stage: Stage) -> bool:
+        """Return whether the event loop must not do this work for `query`."""
+        return bool(self._moves) and any(stage in move.stages for move in self._moves_of(query))
 
     def begin_turn(self) -> None:
         if (now_s := self._now_s()) - self._read_at_s >= PRECISION_S:
             self._read_at_s = now_s
             self._read_cpu_s = self.cpu_s()
 
-    def end_turn(self, query: Query, *, is_compilation: bool = False) -> None:
+    def end_turn(self, query: Query, stage: Stage = Stage.EVALUATION) -> None:
         """Move the callers of `query` if the turn was a stall."""
         if self._now_s() - self._read_at_s < STALL_S or query.caller.claim is None:
             return
         cpu_s = self.cpu_s() - self._read_cpu_s
         if cpu_s >= STALL_S:
             party = self._party_to_move(query)
-            is_compilation |= not self.may_compile(query)
+            for earlier in self._moves_of(query):
+                stage |= earlier.stages
             self._moves.pop(party, None)
-            self._moves[party] = _Move(self._now_s() + MOVED_S, is_compilation)
+            self._moves[party] = _Move(self._now_s() + MOVED_S, stage)
             self.total += 1
             self.on_stall(Stall(query, cpu_s, party.kind))
 

@@ -17,6 +17,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.call import Call
 from faunadb.node.overload.pauses import Evaluation, Failure, NoPlace, TimeLimit
+from faunadb.node.overload.stalls import Stage
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
@@ -170,7 +171,7 @@ class LocalReads(ReadEvaluator):
         if not isinstance(kind, Fql):
             return kind.access is Access.READ
         stalls = self._state.run_queue.evaluations.stalls
-        if not stalls.may_compile(call.query):
+        if stalls.is_barred(call.query, Stage.COMPILATION):
             return False
         budget = Budget(check_time=TimeLimit(self._clock.monotonic_s).check)
         stalls.begin_turn()
@@ -179,7 +180,7 @@ class LocalReads(ReadEvaluator):
         except OverBudget:
             return False  # too costly to prepare here, so the leader passes it to a worker
         finally:
-            stalls.end_turn(call.query, is_compilation=True)
+            stalls.end_turn(call.query, Stage.COMPILATION)
         is_read_only = isinstance(prepared, QueryResponse) or prepared.program.read_only
         if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
             call.shape.is_read_only = is_read_only

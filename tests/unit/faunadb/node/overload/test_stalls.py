@@ -15,7 +15,9 @@ from typing import Any
 import pytest
 
 from faunadb.api.auth.header import Authenticator
+from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.runtime.registry import METHODS
+from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.overload.stalls import (
     MOVED_S,
     PRECISION_S,
@@ -254,6 +256,38 @@ def test_compilation_stalls_a_member_only_once(world: World, monkeypatch: Any) -
 
     assert [0, 1, 2] == [world.data(world.follower, str(n), caller) for n in range(3)]
     assert 2 == world.calls_on_loop  # on the follower and on the leader
+
+
+EVENTS = """Collection.create({ name: 'Event', indexes: { byText: { terms: [{ field: '.text' }] } },
+  computed_fields: { text: { body: 'event => event.at.toString().trim()' } } }).name"""
+THREE_EVENTS = "[1, 2, 3].forEach(_ => Event.create({ at: TransactionTime() }))"
+
+
+def test_commit_stalls_the_leader_only_once(world: World) -> None:
+    world.change(EVENTS)
+    caller, other = world.caller("server key"), world.caller("server key")
+    world.data(world.leader, STALL, caller)  # Its provisional entries are now computed in workers.
+
+    outcomes = [world.run(world.leader, query(THREE_EVENTS, caller=caller)) for _ in range(2)]
+
+    assert [429, 429] == [outcome.http_status for outcome in outcomes]
+    assert 2 == world.calls_on_loop
+    assert "x" == world.data(world.leader, WRITE, caller)
+    world.turn_s = world.turn_cpu_s = 0
+    assert 3 == world.data(world.leader, f"{THREE_EVENTS}; Event.all().count()", other)
+
+
+def test_commit_gives_up_on_a_schema_that_it_cannot_load(world: World, monkeypatch: Any) -> None:
+    def over_budget(*_: object) -> None:
+        raise OverBudget("keys")
+
+    world.change(EVENTS)
+    caller = world.caller("server key")
+    world.data(world.leader, STALL, caller)  # A worker loads the schema for the evaluation.
+    monkeypatch.setattr(LeaderTip, "_schema", over_budget)
+
+    assert "large schema" in str(world.run(world.leader, query(THREE_EVENTS, caller=caller)))
+    assert "x" == world.data(world.leader, WRITE, caller)
 
 
 def test_logins_work_while_every_group_is_moved(world: World) -> None:
