@@ -106,4 +106,11 @@ MUTATIONS = (
         new="                pass\n",
         test="tests/unit/faunadb/backup/test_checker.py::test_damage_stays_known_in_a_read_only_store",
     ),
+    Mutation(
+        name="status: faulty scratch disk condemns intact backups",
+        file="cli/backup/verify_archive.py",
+        old='if error.reason == "state":',
+        new="if False:",
+        test=f"{DAMAGE}::test_faulty_scratch_disk_is_not_recorded_as_damage",
+    ),
 )

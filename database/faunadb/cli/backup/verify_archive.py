@@ -14,6 +14,7 @@ objects before such a backup only by their checksums, so an entry is usually rep
 Note: entries after the newest backup are replayed, but there is no hash to compare them with.
 """
 
+import errno
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -67,8 +68,8 @@ class _Restart(Exception):
 class Verification:
     """One run of checks on the objects of a cluster ID.
 
-    With `uses_markers`, it reads and writes the marker `COMPARED`. Its methods raise `StoreFailed`,
-    or `Corrupt` if an object needs another key or version.
+    With `uses_markers`, it reads and writes the marker `COMPARED`. Its methods raise OSError, or
+    `Corrupt` if an object needs another key or version.
     """
 
     def __init__(
@@ -285,9 +286,12 @@ class Verification:
     def _has_failed_twice(self, key: str, error: Corrupt) -> bool:
         """Note a failure that no checksum explains, and report the object at the second one.
 
-        The first may be due to a download or to the scratch directory. Raises `error` if the
-        object only needs another key or version.
+        The first may be due to a download. Raises `error` if the object only needs another key or
+        version, and OSError if the scratch directory has not kept what was written to it.
         """
+        if error.reason == "state":
+            why = f"the copy in the scratch directory is corrupt ({error.detail}); check its disk"
+            raise OSError(errno.EIO, why) from error
         if isinstance(error, Refused | UnsupportedFormat):
             raise error
         if key in self._suspects:

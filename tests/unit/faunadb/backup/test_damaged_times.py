@@ -28,6 +28,7 @@ from faunadb.backup.replay import parse_time
 from faunadb.backup.stores.object_store import DAMAGED
 from faunadb.cli.backup.verify_archive import Verification
 from faunadb.cli.main import commands
+from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
 from faunadb.model.times import format_micros
 from support.backup import CLUSTER_ID
@@ -219,3 +220,17 @@ def test_replay_that_fails_only_once_is_not_recorded(
 
     assert 0 == site.verify(1, "--restore").exit_code
     assert [] == [each for each in site.store.data if each.endswith(DAMAGED)]
+
+
+def test_faulty_scratch_disk_is_not_recorded_as_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    fault = Corrupt("state", "the value of key 01 does not match its checksum")
+    monkeypatch.setattr(LmdbEngine, "write", Mock(side_effect=fault))
+
+    verified = site.verify(1, "--restore")
+
+    assert [] == [each for each in site.store.data if each.endswith(DAMAGED)]
+    assert 74 == verified.exit_code
+    assert "scratch directory" in error_of(verified)
