@@ -171,6 +171,8 @@ def apply(
         try:
             machine.apply(entries)
         except Malformed as error:
+            for entry in entries:
+                _payload(entry)  # It tells an entry of a later version from a damaged one.
             raise Corrupt("archive", f"after entry {index}: {error}") from error
         if observe is not None:
             for entry in entries:

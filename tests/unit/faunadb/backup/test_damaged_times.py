@@ -234,3 +234,20 @@ def test_faulty_scratch_disk_is_not_recorded_as_damage(
     assert [] == [each for each in site.store.data if each.endswith(DAMAGED)]
     assert 74 == verified.exit_code
     assert "scratch directory" in error_of(verified)
+
+
+def test_entry_of_a_later_version_is_not_recorded_as_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    history = site.history.write(WRITES + 1, WRITES + 2)
+    valid = history.log[-2]
+    payload = bytes(valid.payload[:2]) + b"\x7f" + bytes(valid.payload[3:])
+    history.log[-2] = LogEntry(1, valid.index, valid.kind, memoryview(payload))
+    history.archive(valid.index, valid.index)
+    history.archive(valid.index + 1, valid.index + 1)
+
+    verified = site.verify(1, "--restore")
+
+    assert [] == [each for each in site.store.data if each.endswith(DAMAGED)]
+    assert "later version" in error_of(verified)
