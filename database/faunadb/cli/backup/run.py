@@ -281,15 +281,29 @@ def run_verify(options: dict[str, Any]) -> None:
     def work(context: BackupContext) -> BackupResult:
         verification = Verification(context, options["cluster_id"], options["scratch_dir"])
         try:
-            return _verify(context, verification, options)
-        except Corrupt as error:
-            is_damage = error.reason != KEY_REQUIRED and not isinstance(error, UnsupportedFormat)
-            if is_damage and not options["skip_archive"]:
-                verification.read_everything()
-            error.detail = "; ".join([error.detail, *verification.consequences()])
+            return _verify_with_consequences(context, verification, options)
+        except OSError as error:
+            cause = f"the verification stopped early, so repeat it to find other damage: {error}"
+            verdict, detail = verification.unfinished(cause)
+            if verdict == "Damaged":
+                raise Corrupt("backup", detail) from error
             raise
 
     run_command("verify", options, work)
+
+
+def _verify_with_consequences(
+    context: BackupContext, verification: Verification, options: dict[str, Any]
+) -> BackupResult:
+    """Like `_verify`, and add to its error what can still be restored."""
+    try:
+        return _verify(context, verification, options)
+    except Corrupt as error:
+        is_damage = error.reason != KEY_REQUIRED and not isinstance(error, UnsupportedFormat)
+        if is_damage and not options["skip_archive"]:
+            verification.read_everything()
+        error.detail = "; ".join([error.detail, *verification.consequences()])
+        raise
 
 
 def _verify(

@@ -25,7 +25,7 @@ from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.progress import Progress
 from faunadb.backup.replay import parse_time
-from faunadb.backup.stores.object_store import DAMAGED
+from faunadb.backup.stores.object_store import DAMAGED, StoreFailed
 from faunadb.cli.backup.verify_archive import Verification
 from faunadb.cli.main import commands
 from faunadb.disk.lmdb_engine import LmdbEngine
@@ -251,3 +251,27 @@ def test_entry_of_a_later_version_is_not_recorded_as_damage(
 
     assert [] == [each for each in site.store.data if each.endswith(DAMAGED)]
     assert "later version" in error_of(verified)
+
+
+@pytest.mark.parametrize("options", [[], ["--restore"]])
+def test_damage_is_reported_although_the_store_fails_afterwards(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: list[str]
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    part = next(key for key in site.store.data if "/b1/data-" in key)
+    site.damage(part, "flipped")
+    read = site.store.get
+
+    def get(key: str, bytes_max: int) -> memoryview:
+        if "/log/" in key:
+            raise StoreFailed("HTTP 503")
+        return read(key, bytes_max)
+
+    monkeypatch.setattr(site.store, "get", get)
+
+    verified = site.verify(1, *options)
+
+    assert 78 == verified.exit_code
+    assert part in error_of(verified)
+    assert "HTTP 503" in error_of(verified)
+    assert "recoverable times" not in error_of(verified)
