@@ -37,7 +37,7 @@ from faunadb.backup.stores.object_store import (
     StoreFailed,
     record_damage,
 )
-from faunadb.errors import Corrupt
+from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.store.keyspace import keys
 
 _DOCUMENTS_END = keys.successor(keys.DOCUMENTS)
@@ -197,6 +197,13 @@ def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:
         ) from None
 
 
+def is_damage(error: Corrupt) -> bool:
+    """Return False if the object that caused `error` may only need another key or version."""
+    if isinstance(error, Refused):
+        return error.reason == "not_authentic"
+    return not isinstance(error, UnsupportedFormat)
+
+
 def _find_damage(
     objects: ObjectStore, key: str, bytes_max: int, check: Callable[[memoryview], object]
 ) -> str:
@@ -207,7 +214,7 @@ def _find_damage(
     try:
         get_checked(objects, key, bytes_max, check)
     except Corrupt as error:
-        if isinstance(error, Refused) and error.reason != "not_authentic":
+        if not is_damage(error):
             raise
         return error.detail
     return ""

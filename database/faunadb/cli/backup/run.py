@@ -54,7 +54,7 @@ from faunadb.backup.role_records import has_moved, mark_moved, recorded_role
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.backup.space import NotReserved
 from faunadb.backup.standby.source import seed_catalog
-from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
+from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import (
     InvalidStoreConfig,
     ObjectStore,
@@ -83,7 +83,7 @@ from faunadb.cli.results import (
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.stream.outrun import CopyOutrun
-from faunadb.errors import Corrupt, UnsupportedFormat
+from faunadb.errors import Corrupt
 from faunadb.model.role import Role, newest
 from faunadb.model.times import format_micros
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
@@ -299,8 +299,7 @@ def _verify_with_consequences(
     try:
         return _verify(context, verification, options)
     except Corrupt as error:
-        is_damage = error.reason != KEY_REQUIRED and not isinstance(error, UnsupportedFormat)
-        if is_damage and not options["skip_archive"]:
+        if verify.is_damage(error) and not options["skip_archive"]:
             verification.read_everything()
         error.detail = "; ".join([error.detail, *verification.consequences()])
         raise

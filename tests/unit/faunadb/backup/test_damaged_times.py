@@ -275,3 +275,19 @@ def test_damage_is_reported_although_the_store_fails_afterwards(
     assert part in error_of(verified)
     assert "HTTP 503" in error_of(verified)
     assert "recoverable times" not in error_of(verified)
+
+
+@pytest.mark.parametrize("is_encrypted", [True, False])
+def test_wrong_key_is_not_treated_as_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_encrypted: bool
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(1 if is_encrypted else 0))
+    assert is_encrypted == (tmp_path / "keys").exists()
+    (tmp_path / "keys").mkdir(exist_ok=True)
+    (tmp_path / "keys/current").write_text("22" * 32)
+
+    verified = site.verify(1, f"--encryption-key-dir={tmp_path / 'keys'}")
+
+    assert 78 == verified.exit_code
+    assert "verify_all_objects" not in verified.stderr
+    assert "take a new backup" not in error_of(verified)
