@@ -72,7 +72,6 @@ _URL_OPTIONS = {
 _MISSING_OBJECT_CODES = frozenset({"", "NoSuchKey", "BlobNotFound"})
 
 _Client = S3Store | GCSStore | AzureStore
-_OUTCOMES = (FileNotFoundError, AlreadyExistsError, PreconditionError)  # of an authorized request
 T = TypeVar("T")
 
 
@@ -102,6 +101,10 @@ class ConditionUnsupported(StoreFailed):
 
 class InvalidStoreConfig(ValueError):
     """The store's URL or credentials are invalid."""
+
+
+# The errors of an authorized request.
+_OUTCOMES = (FileNotFoundError, AlreadyExistsError, PreconditionError, ObjectTooLarge)
 
 
 class StoredObject(NamedTuple):

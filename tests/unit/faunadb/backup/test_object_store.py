@@ -14,6 +14,7 @@ from faunadb.backup.stores.object_store import (
     InvalidStoreConfig,
     ObjectExists,
     ObjectMissing,
+    ObjectTooLarge,
     StoreFailed,
     StoreUrl,
     open_store,
@@ -142,6 +143,26 @@ def test_read_does_not_clear_the_warning_about_read_only_credentials(tmp_path: P
             store.put("a", b"1")
 
     assert [False, True, False] == warns
+
+
+class _LargeObject(_Bucket):
+    """A bucket in which every object has four bytes."""
+
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.send_header("content-length", "4")
+        self.end_headers()
+        self.wfile.write(b"data")
+
+
+def test_oversized_object_does_not_discredit_rotated_credentials(tmp_path: Path) -> None:
+    with _serving(_LargeObject, tmp_path) as url:
+        store = open_store(url, tmp_path)
+        (tmp_path / "access-key-id").write_text("new")
+        with pytest.raises(ObjectTooLarge):
+            store.get("a", 3)
+
+    assert "" == secrets_warning(store)
 
 
 def test_folder_store_puts_gets_lists_and_deletes(tmp_path: Path) -> None:
