@@ -33,4 +33,12 @@ MUTATIONS = (
         new="except Corrupt:",
         test=f"{TESTS}::test_one_short_read_is_no_damage",
     ),
+    Mutation(
+        name="store: unordered listing continues after its last key",
+        file="backup/stores/object_store.py",
+        old="self._last_key if self._is_ascending else self._after",
+        new="self._last_key",
+        test="tests/unit/faunadb/backup/test_object_store.py"
+        "::test_unordered_listing_is_complete_after_a_failed_page",
+    ),
 )

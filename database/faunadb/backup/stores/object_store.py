@@ -643,25 +643,31 @@ class CloudObjectStore:
 
 
 class _Listing:
-    """A listing that continues after its last key if a request for a page has failed."""
+    """A listing that continues after its last key if a request for a page has failed.
+
+    It begins again if its keys are not ascending, as in a directory bucket of S3.
+    """
 
     def __init__(self, prefix: str, after: str) -> None:
         self._prefix = prefix.rstrip("/") or None
         self._after = self._last_key = after
+        self._is_ascending = True
         self._seen: set[str] = set()
         self._pages: Iterator[Any] | None = None
 
     def next_page(self, client: _Client) -> list[StoredObject]:
         """Return some more objects, or none at the end."""
-        offset = self._last_key or None
+        offset = (self._last_key if self._is_ascending else self._after) or None
         pages = self._pages or iter(obstore.list(client, self._prefix, offset=offset))
         self._pages = None  # The library's iterator ends after an error.
         for page in pages:
             listed = (StoredObject(each["path"], each["size"]) for each in page)
             # Some servers ignore the offset.
             if new := [o for o in listed if o.key > self._after and o.key not in self._seen]:
-                self._seen.update(each.key for each in new)
-                self._pages, self._last_key = pages, new[-1].key
+                keys = [each.key for each in new]
+                self._seen.update(keys)
+                self._is_ascending &= self._last_key < keys[0] and keys == sorted(keys)
+                self._pages, self._last_key = pages, keys[-1]
                 return new
         return []
 

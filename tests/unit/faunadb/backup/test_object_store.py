@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
@@ -163,6 +164,36 @@ def test_oversized_object_does_not_discredit_rotated_credentials(tmp_path: Path)
             store.get("a", 3)
 
     assert "" == secrets_warning(store)
+
+
+class _UnorderedBucket(_Bucket):
+    """A bucket that lists its keys in descending order, and fails once on the second page."""
+
+    names = tuple(f"{number:03}" for number in reversed(range(200)))
+    has_failed = False
+
+    def do_GET(self) -> None:
+        query = dict(parse_qsl(urlsplit(self.path).query))
+        names = [name for name in self.names if name > query.get("start-after", "")]
+        start = int(query.get("continuation-token", 0))
+        fails = start > 0 and not self.has_failed
+        type(self).has_failed |= fails
+        entry = "<Contents><Key>{}</Key><Size>1</Size><LastModified>{}</LastModified></Contents>"
+        body = "".join(entry.format(name, "2030-01-01T00:00:00Z") for name in names[start:][:100])
+        if len(names) > start + 100:
+            body += f"<NextContinuationToken>{start + 100}</NextContinuationToken>"
+        self.send_response(503 if fails else 200)
+        self.end_headers()
+        self.wfile.write(f"<ListBucketResult>{body}</ListBucketResult>".encode())
+
+
+def test_unordered_listing_is_complete_after_a_failed_page(tmp_path: Path) -> None:
+    """Retention deletes the segments of a backup that a listing omits."""
+    with _serving(_UnorderedBucket, tmp_path) as url:
+        listed = [each.key for each in open_store(url, tmp_path).list("")]
+
+    assert _UnorderedBucket.has_failed
+    assert list(_UnorderedBucket.names) == listed
 
 
 def test_folder_store_puts_gets_lists_and_deletes(tmp_path: Path) -> None:
