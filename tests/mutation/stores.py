@@ -7,14 +7,14 @@ TESTS = "tests/unit/faunadb/backup/test_spoiled_requests.py"
 MUTATIONS = (
     Mutation(
         name="store: upload has no checksum",
-        file="backup/stores/object_store.py",
+        file="backup/stores/sessions.py",
         old='if url.kind == "s3" and kind.has_checksum:',
         new="if False:",
         test=f"{TESTS}::test_upload_has_the_checksum_of_its_body",
     ),
     Mutation(
         name="store: repeated creation conflicts with its own first attempt",
-        file="backup/stores/object_store.py",
+        file="backup/stores/cloud_store.py",
         old="return bytes(self.get(key, len(data))) == data",
         new="return False",
         test=f"{TESTS}::test_creation_succeeds_if_its_first_response_is_lost",
@@ -35,7 +35,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="store: unordered listing continues after its last key",
-        file="backup/stores/object_store.py",
+        file="backup/stores/cloud_store.py",
         old="self._last_key if self._is_ascending else self._after",
         new="self._last_key",
         test="tests/unit/faunadb/backup/test_object_store.py"

@@ -42,6 +42,7 @@ from faunadb.backup.manifest import (
     redacted,
 )
 from faunadb.backup.replay import summarize_entries
+from faunadb.backup.stores.cloud_store import CloudObjectStore
 from faunadb.backup.stores.encryption import (
     KeyFolder,
     Keyring,
@@ -53,7 +54,6 @@ from faunadb.backup.stores.encryption import (
 )
 from faunadb.backup.stores.object_store import (
     REFUSED,
-    CloudObjectStore,
     ObjectMissing,
     ObjectStore,
     ObjectTooLarge,

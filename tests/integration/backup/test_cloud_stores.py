@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, StoreFailed, open_store
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import ObjectExists, ObjectMissing, StoreFailed
 from faunadb.backup.verify import discard
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute

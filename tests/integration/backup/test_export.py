@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.stores.object_store import FolderObjectStore, open_store
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.connection import Connection
 from faunadb.cli.export.source import ExportSource
 from faunadb.cli.export.writer import write_export

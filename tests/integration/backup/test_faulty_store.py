@@ -25,8 +25,8 @@ from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.progress import Progress
 from faunadb.backup.role_records import record_role, recorded_role
 from faunadb.backup.stores import record_store, retries
+from faunadb.backup.stores.cloud_store import CloudObjectStore
 from faunadb.backup.stores.object_store import (
-    CloudObjectStore,
     ObjectExists,
     ObjectStore,
     StoreFailed,

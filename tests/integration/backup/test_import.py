@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.stores.object_store import open_store
+from faunadb.backup.stores.cloud_store import open_store
 from support.importing import BCRYPT_HASH, PASSWORD, TS, ref, tagged, write_export
 from support.process.cluster import (
     DIE_WITH_PARENT,

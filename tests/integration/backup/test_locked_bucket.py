@@ -15,7 +15,8 @@ import pytest
 from devcluster.tool_versions import RCLONE
 from devcluster.tools import ensure
 from faunadb.backup.archive.archive_retention import trim
-from faunadb.backup.stores.object_store import ObjectStore, open_store
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.model.times import format_micros
 from support.manual import commands
 from support.process.archive import ArchiveProcess, create_backup, running_archiver, write_mark

@@ -14,7 +14,7 @@ from fauna.client import Client
 from fauna.errors import FaunaError
 
 import fauna_client
-from faunadb.backup.stores.object_store import open_store
+from faunadb.backup.stores.cloud_store import open_store
 from support.process.archive import create_backup, running_archiver, write_mark
 from support.process.cluster import SECRET, Cluster, cluster, run_program
 from support.process.load import load

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.stores.object_store import StoreFailed, open_store
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import StoreFailed
 from support.cloud_emulators import azure_server, gcs_server, read_only_sas_token
 from support.process.archive import create_backup, running_archiver, write_mark
 from support.process.cluster import cluster

@@ -16,9 +16,9 @@ from typing import Protocol
 
 import msgspec
 
+from faunadb.backup.stores.cloud_store import CloudObjectStore
 from faunadb.backup.stores.encryption import KeyFolder, Keyring, Refused, is_encrypted, read_keyring
 from faunadb.backup.stores.object_store import (
-    CloudObjectStore,
     ConditionUnsupported,
     InvalidStoreConfig,
     ObjectMissing,

@@ -31,12 +31,8 @@ from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
-from faunadb.backup.stores.object_store import (
-    InvalidStoreConfig,
-    ObjectStore,
-    StoreFailed,
-    open_store,
-)
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import InvalidStoreConfig, ObjectStore, StoreFailed
 from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.process.log import Logger

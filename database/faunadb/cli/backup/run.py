@@ -54,13 +54,13 @@ from faunadb.backup.role_records import has_moved, mark_moved, recorded_role
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.backup.space import NotReserved
 from faunadb.backup.standby.source import seed_catalog
+from faunadb.backup.stores.cloud_store import open_store
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import (
     InvalidStoreConfig,
     ObjectStore,
     StoreFailed,
     Subfolder,
-    open_store,
     record_damage,
 )
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines

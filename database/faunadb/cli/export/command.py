@@ -50,7 +50,7 @@ def run_export(
     store_ca_file: Path | None,
 ) -> None:
     """Export a database and print a summary. Raises `click.ClickException`."""
-    from faunadb.backup.stores import object_store  # noqa: PLC0415 - see the module's note
+    from faunadb.backup.stores import cloud_store, object_store  # noqa: PLC0415 - see the note
     from faunadb.cli.export.source import ExportSource  # noqa: PLC0415
     from faunadb.cli.export.writer import write_export  # noqa: PLC0415
     from faunadb.server.process.log import Logger  # noqa: PLC0415
@@ -67,7 +67,7 @@ def run_export(
 
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)  # removes the files
     try:
-        store = object_store.open_store(url, credentials_dir, store_ca_file, log)
+        store = cloud_store.open_store(url, credentials_dir, store_ca_file, log)
         with closing(ExportSource(connection, RETRY_S_MAX)) as source:
             source.discover_members()
             manifests = write_export(

@@ -18,12 +18,8 @@ import pytest
 
 from fauna_operator import pki
 from faunadb.backup.stores import retries
-from faunadb.backup.stores.object_store import (
-    InvalidStoreConfig,
-    ObjectMissing,
-    StoreFailed,
-    open_store,
-)
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import InvalidStoreConfig, ObjectMissing, StoreFailed
 from support.issuers import Issued, issue
 
 STS = """<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>

@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 
 from faunadb.backup.encrypted_store import secrets_warning
+from faunadb.backup.stores.cloud_store import open_store
 from faunadb.backup.stores.object_store import (
     FolderObjectStore,
     InvalidStoreConfig,
@@ -18,7 +19,6 @@ from faunadb.backup.stores.object_store import (
     ObjectTooLarge,
     StoreFailed,
     StoreUrl,
-    open_store,
     parse_store_url,
 )
 

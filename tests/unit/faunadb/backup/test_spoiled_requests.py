@@ -10,7 +10,8 @@ import pytest
 
 from faunadb.backup.stores import retries
 from faunadb.backup.stores.checked_reads import get_checked
-from faunadb.backup.stores.object_store import ObjectStore, open_store
+from faunadb.backup.stores.cloud_store import open_store
+from faunadb.backup.stores.object_store import ObjectStore
 from faunadb.errors import Corrupt
 from support.store_proxy import CHECKSUM, Fault, StoreProxy, store_proxy
 

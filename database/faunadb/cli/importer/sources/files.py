@@ -12,12 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
-from faunadb.backup.stores.object_store import (
-    CloudObjectStore,
-    InvalidStoreConfig,
-    StoreUrl,
-    parse_store_url,
-)
+from faunadb.backup.stores.cloud_store import CloudObjectStore
+from faunadb.backup.stores.object_store import InvalidStoreConfig, StoreUrl, parse_store_url
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.server.process.log import Logger
 
