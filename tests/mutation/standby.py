@@ -38,7 +38,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="restore takes the role of the restored point",
-        file="cli/backup/run.py",
+        file="cli/backup/restore.py",
         old="else Role(), named, recorded_role(context.objects, folders))",
         new="else Role())",
         test=f"{RESTORED}::test_role_of_a_name_comes_from_its_latest_cluster",

@@ -354,7 +354,7 @@ def restore(**options: Any) -> None:
 
     A restore in place keeps the latest role that the store shows, whatever time it restores.
     """
-    from faunadb.cli.backup.run import run_restore  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.restore import run_restore  # noqa: PLC0415 - keeps --help fast
 
     run_restore(options)
 
@@ -517,7 +517,7 @@ def find_cluster(**options: Any) -> None:
     The operator runs this command before it creates a cluster. The `state` in the result is absent,
     found, archiving, restorable or failed. A store that cannot be read is an error.
     """
-    from faunadb.cli.backup.run import run_find_cluster  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.find_cluster import run_find_cluster  # noqa: PLC0415 - as above
 
     run_find_cluster(options)
 

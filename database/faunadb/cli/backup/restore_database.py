@@ -38,14 +38,9 @@ from faunadb.backup.restore import load_backup
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
 from faunadb.backup.space import require_reservation
 from faunadb.backup.stores.object_store import Subfolder
-from faunadb.cli.backup.run import (
-    count_expired,
-    parse_target,
-    require_manifest,
-    restore_query,
-    run_command,
-    select_point,
-)
+from faunadb.cli.backup.restore import count_expired
+from faunadb.cli.backup.runner import require_manifest, run_command
+from faunadb.cli.backup.selection import parse_target, restore_query, select_point
 from faunadb.cli.results import AbandonResult, DatabaseRestoreResult
 from faunadb.disk.ports import BulkReader
 from faunadb.disk.scrub.batches import verify_state

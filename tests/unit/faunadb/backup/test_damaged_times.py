@@ -50,7 +50,7 @@ class Site:
     def __init__(self, folder: Path, patch: pytest.MonkeyPatch, random: Random) -> None:
         self._folder = folder
         self.store = MemoryObjectStore()
-        patch.setattr("faunadb.cli.backup.run.open_store", lambda *_, **__: self.store)
+        patch.setattr("faunadb.cli.backup.runner.open_store", lambda *_, **__: self.store)
         key_dir = folder / "keys" if random.random() < 0.3 else None
         self._key_options = [f"--encryption-key-dir={key_dir}"] if key_dir else []
         if key_dir:

@@ -1,0 +1,155 @@
+"""The selection of a point to restore from the options of a command.
+
+A backup is read back before it is selected, and a damaged one is skipped.
+"""
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from faunadb.backup import manifest, replay, verify
+from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.catalog import Catalog, read_catalog
+from faunadb.backup.create import BackupContext
+from faunadb.backup.parts import Pair
+from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
+from faunadb.backup.standby.source import seed_catalog
+from faunadb.backup.stores.encryption import Refused
+from faunadb.backup.stores.object_store import Subfolder, record_damage
+from faunadb.cli.backup.runner import require_manifest
+from faunadb.errors import Corrupt
+from faunadb.server.process.exit_codes import USAGE, fail
+
+# Returns the `on_documents` of `verify.read_back` for each point that is tried.
+Inspect = Callable[[RestorePoint], Callable[[list[Pair]], None] | None]
+
+LATEST = "latest"
+
+
+def parse_target(options: dict[str, Any]) -> replay.Target:
+    """Return the target that the options give. Exit if they contradict each other."""
+    index = options["target_index"]
+    time_ = options["target_time"]
+    if index is not None and time_ is not None:
+        fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
+    if options["standby"] and (index is not None or time_ is not None):
+        fail(USAGE, "usage", "--standby takes no target; to stay behind the source, pass --delay")
+    if options["delay"] and not options["standby"]:
+        fail(USAGE, "usage", "--delay requires --standby")
+    try:
+        return replay.Target(index, None if time_ in (None, LATEST) else replay.parse_time(time_))
+    except ValueError as error:
+        fail(USAGE, "usage", str(error))
+
+
+def restore_query(options: dict[str, Any]) -> RestoreQuery | None:
+    """Return what to look up in the catalog, or None if the options identify the point exactly."""
+    if options["from_cluster_id"] and options["backup_id"] and options["target_time"] != LATEST:
+        return None
+    return RestoreQuery(
+        cluster=options["from_cluster"],
+        cluster_id=options["from_cluster_id"],
+        incarnation=options["from_incarnation"],
+        backup_id=options["backup_id"],
+        target=options["target"],
+        replays=not (options["backup_id"] or options["delay"]) or options["target_time"] == LATEST,
+        preferred_cluster=options["prefer_cluster"],
+        # A standby reports what it cannot reach once it runs.
+        accept_data_loss=options["accept_data_loss"] or options["standby"],
+    )
+
+
+def select_point(
+    context: BackupContext, options: dict[str, Any], inspect: Inspect = lambda _: None
+) -> RestorePoint:
+    """Return the target to restore, and the full manifest of a backup that was read back.
+
+    Raises `TargetUnreachable` or `Corrupt`.
+    """
+    query = restore_query(options)
+    if query is None:
+        ids = options["from_cluster_id"], options["backup_id"]
+        found = require_manifest(context.objects, *ids, options["manifest_sha256"])
+        if manifest.EXPIRED in verify.object_names(context.objects, *ids):
+            advice = "restore another one, or recover it with faunadb backup keep"
+            why = f"backup {ids[1]} has expired and will be deleted; {advice}"
+            fail(1, "no_backup", why, is_permanent=True)
+        point = RestorePoint(found, options["target"])
+        verify.read_back(context.objects, found, context.progress, inspect(point))
+        return point
+    context.progress.stage("list_backups")
+    catalog = read_catalog(context.objects, query.cluster_id)
+    if options["standby"]:
+        until_us = time.time_ns() // 1000 - options["delay"] * 1_000_000
+        catalog = seed_catalog(catalog, options["cluster_id"], until_us if options["delay"] else 0)
+    return select_readable(context, catalog, query, options["manifest_sha256"], inspect)
+
+
+def select_readable(
+    context: BackupContext,
+    catalog: Catalog,
+    query: RestoreQuery,
+    sha256: str = "",
+    inspect: Inspect = lambda _: None,
+) -> RestorePoint:
+    """Select a point, skipping the backups that turn out to be damaged when they are read."""
+    point = select(catalog, query)
+    while isinstance(checked := _read_back(context, point, sha256, inspect), Corrupt):
+        context.progress.stage("backup_skipped", error=checked.detail)
+        catalog = catalog.without(point.manifest, f"damaged: {checked.detail}")
+        try:
+            point = select(catalog, query)
+        except TargetUnreachable as error:
+            raise Corrupt(checked.reason, f"{checked.detail}; {error.detail}") from None
+    if query.accept_data_loss and point.target != query.target and query.target.ts_us is None:
+        point = _stop_before_damage(context, point)
+    context.progress.stage(
+        "restore_point_selected", target=str(point.target), **source_fields(point)
+    )
+    return point._replace(manifest=checked)
+
+
+def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestorePoint:
+    """Read the segments up to the latest point, and end it before the first damaged one."""
+    objects = Subfolder(context.objects, point.subfolder)
+    index = point.manifest.index
+    for segment in replay.make_plan(objects, point.manifest, point.target).path:
+        if why := verify.segment_damage(objects, segment):
+            with suppress(OSError):  # a restore may have read-only access
+                record_damage(objects, segment.key, why)
+            warnings = (*point.warnings, f"the restore stops before a damaged segment: {why}")
+            return point._replace(target=replay.Target(index=index), warnings=warnings)
+        index = segment.last
+    return point
+
+
+def _read_back(
+    context: BackupContext, point: RestorePoint, sha256: str, inspect: Inspect
+) -> manifest.Manifest | Corrupt:
+    """Read a backup back, and return its full manifest, or the error if a part is damaged.
+
+    Raises `Refused`, because a missing key or a forgery is no reason to choose an older backup.
+    """
+    objects = Subfolder(context.objects, point.subfolder)
+    # Without a key, the catalog has only the summary of an encrypted manifest.
+    found = require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
+    try:
+        verify.read_back(objects, found, context.progress, inspect(point))
+    except Refused:
+        raise
+    except Corrupt as damage:
+        verify.record_damaged_part(objects, found)
+        return damage
+    return found
+
+
+def source_fields(point: RestorePoint) -> dict[str, Any]:
+    return {
+        "from_cluster": point.manifest.cluster,
+        "from_cluster_id": point.manifest.cluster_id,
+        "from_incarnation": point.manifest.incarnation,
+        "backup_id": point.manifest.backup_id,
+        "subfolder": point.subfolder,
+        "warnings": point.warnings,
+    }
