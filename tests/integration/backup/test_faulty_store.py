@@ -33,7 +33,7 @@ from faunadb.backup.stores.object_store import (
     parse_store_url,
 )
 from faunadb.backup.verify import discard, find_manifest
-from faunadb.cli.backup.verify_archive import verify_archive
+from faunadb.cli.backup.verify_archive import Verification
 from faunadb.model.role import Role
 from support.cloud_emulators import azure_server, gcs_server
 from support.process.archive import create_backup, running_archiver, write_mark
@@ -143,7 +143,7 @@ def back_up_archive_and_verify(objects: ObjectStore, scratch: Path) -> None:
 
     manifest = find_manifest(objects, CLUSTER_ID, "b1")
     assert manifest is not None
-    assert [] == verify_archive(context, manifest, scratch)["problems"]
+    assert [] == Verification(context, CLUSTER_ID, scratch).check_archive(manifest).problems
     [timeline] = read_catalog(objects, CLUSTER_ID).timelines
     assert members.state.last_ts == timeline.backups[0].last_ts
     assert replay.make_plan(objects, manifest, replay.Target(ts_us=members.state.last_ts)).path
