@@ -107,7 +107,7 @@ MUTATIONS = (
         test="tests/unit/faunadb/backup/test_checker.py::test_damage_stays_known_in_a_read_only_store",
     ),
     Mutation(
-        name="status: faulty scratch disk condemns intact backups",
+        name="status: faulty scratch disk is recorded as damage",
         file="cli/backup/verify_archive.py",
         old='if error.reason == "state":',
         new="if False:",

@@ -172,7 +172,7 @@ def apply(
             machine.apply(entries)
         except Malformed as error:
             for entry in entries:
-                _payload(entry)  # It tells an entry of a later version from a damaged one.
+                _payload(entry)  # It raises `UnsupportedFormat` for an entry of a later version.
             raise Corrupt("archive", f"after entry {index}: {error}") from error
         if observe is not None:
             for entry in entries:
