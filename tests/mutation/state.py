@@ -162,6 +162,15 @@ MUTATIONS = (
         fails_with="Failed",
     ),
     Mutation(
+        name="distant TTL overflows the result of a worker",
+        file="store/writes/buffer.py",
+        old="min(until, keys.TS_MAX)",
+        new="until",
+        test=f"{STORE}/test_transaction.py"
+        "::test_worker_can_encode_the_effects_of_reading_a_distant_ttl",
+        fails_with="OverflowError",
+    ),
+    Mutation(
         name="free unique tuple is not in the read set",
         file="store/writes/buffer.py",
         old="        self._spans.append(_Span(head, end))\n",

@@ -447,7 +447,7 @@ class Buffer:
         if until <= self.ts:
             return False
         if self.valid_before is None or until < self.valid_before:
-            self.valid_before = until
+            self.valid_before = min(until, keys.TS_MAX)  # A worker encodes it in 64 bits.
         return True
 
 

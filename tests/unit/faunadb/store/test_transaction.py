@@ -9,6 +9,7 @@ from functools import cmp_to_key
 from itertools import pairwise, product
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -21,7 +22,7 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.keys import after, document_prefix
 from faunadb.store.transaction import QueryView
-from faunadb.store.writes.effects import conflicts, seal
+from faunadb.store.writes.effects import Effects, conflicts, seal
 from support.effort import examples
 from support.store import LEADER_TERM, StoreHarness, collection, delete_document, put_document
 from support.store.values import compare
@@ -357,6 +358,18 @@ def test_expiry_hides_documents_and_their_entries() -> None:
     assert view.valid_before is None
     harness.run(put(1, {"kind": "b"}))
     assert 1 == len(list(harness.view().scan_index(THING.indexes[0], 1024, ["b"])))
+
+
+@pytest.mark.parametrize("ttl_us", [2**63, 2**64, 2**74])
+def test_worker_can_encode_the_effects_of_reading_a_distant_ttl(ttl_us: int) -> None:
+    harness = StoreHarness()
+    harness.run(lambda view: view.put(THING, 1, {"kind": "a"}, Time.from_micros(ttl_us)))
+    view = harness.view()
+    assert view.get(1024, 1) is not None
+
+    effects = view.effects((1, 1), LEADER_TERM)
+
+    assert effects == msgspec.msgpack.decode(msgspec.msgpack.encode(effects), type=Effects)
 
 
 def test_reads_before_history_horizon_are_rejected() -> None:
