@@ -67,6 +67,7 @@ from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
 from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.leader.write_costs import backlog_share, disk_cost, reads_during_staging
 from faunadb.node.leader.write_errors import (
     CONTENDED,
     EXPIRED,
@@ -91,18 +92,10 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import NOT_BEGUN, Done, Evaluated, NotLeader, Outcome, Query
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.audit_budget import AuditBudget
-from faunadb.node.tenants.budget import (
-    BACKLOG_BYTES_MAX,
-    DEFERRED_KEY_BYTES,
-    KEY_BYTES,
-    SMALL_BYTES,
-    WRITE_BYTES_MAX,
-    MemoryBudget,
-)
+from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget
 from faunadb.ports import Clock, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
-from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.replicated.idempotency import (
     REQUEST_HORIZON_US,
     IdempotencyRecord,
@@ -110,7 +103,6 @@ from faunadb.store.replicated.idempotency import (
     response_to_store,
     result_only,
 )
-from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 from faunadb.store.writes.increments import PART_INCREMENTS_MAX
 
@@ -118,8 +110,6 @@ UNLOGGED_RESPONSES_BYTES_MAX = 2 * 1024 * 1024
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
 UNSTAGED_BYTES_MAX = 4 * 1024 * 1024  # A larger transaction is encoded in a step of its own.
-KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
-PENDING_BYTES_PER_READ = 512  # The same for the size of pending documents.
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -277,7 +267,7 @@ class Leader:
         elif refusal := check_backlog(
             self._memory,
             self._core.uncommitted_bytes + self.proposals.payload_bytes,
-            share := _share(query, evaluated),
+            share := backlog_share(query, evaluated),
         ):
             write.done(refusal)
         elif (
@@ -294,8 +284,8 @@ class Leader:
         writes = evaluated.writes
         if writes and 0 < len(evaluated.effects.increments) <= PART_INCREMENTS_MAX:
             evaluated = self._tip.with_totals(evaluated, ts)
-            share = _share(write.query, evaluated)
-        cost = _cost(evaluated)
+            share = backlog_share(write.query, evaluated)
+        cost = disk_cost(evaluated)
         if writes and evaluated.effects.increments:  # They are resolved in steps.
             self._propose_alone(write, evaluated, ts, cost)
         elif not evaluated.effects.audit and self.proposals.reserve(cost):
@@ -646,7 +636,7 @@ class Leader:
         write = attempt.write
         query = write.query
         now_us = self._cluster_clock.now_us()
-        ts = self.timestamps.issue_after_gap(now_us, _reads_during_staging(outcome))
+        ts = self.timestamps.issue_after_gap(now_us, reads_during_staging(outcome))
         retries = query.attempts_max - attempt.attempts_left
         if _is_request_id_expired(query, ts):
             write.done(DeadlineExceeded(WRITE_TOO_SLOW))
@@ -693,7 +683,7 @@ class Leader:
         encoded = bytearray()  # the writes that have been staged
 
         def propose(writes: Writes) -> None:
-            share = _share(write.query, evaluated)
+            share = backlog_share(write.query, evaluated)
             self._propose_write(write, evaluated, ts, cost, writes, share=share)
             self.proposals.close_entry(encoded)
 
@@ -704,7 +694,7 @@ class Leader:
         is_large = cost.pairs > PART_PAIRS_MAX or cost.stored > UNSTAGED_BYTES_MAX
         needs_steps = is_large or evaluated.effects.increments
         if verdict is SpaceVerdict.FITS and evaluated.writes and needs_steps:
-            self._stage(parts(), propose, write, _share(write.query, evaluated))
+            self._stage(parts(), propose, write, backlog_share(write.query, evaluated))
         elif verdict is SpaceVerdict.FITS:
             propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
         elif verdict is SpaceVerdict.WAIT:
@@ -718,7 +708,7 @@ class Leader:
 
     def _propose_with_final_entries(self, write: Call, evaluated: Evaluated, ts: int) -> None:
         """Compute the entries that depend on `ts`, and check the write again (safety rule 52)."""
-        share = _share(write.query, evaluated)
+        share = backlog_share(write.query, evaluated)
         outcome: Evaluated | TooManyPending = evaluated
 
         def steps() -> Iterator[Writes]:
@@ -826,37 +816,6 @@ def _unreserved(evaluated: Evaluated) -> Evaluated:
     """Return `evaluated` without the right to reserve anything."""
     effects = msgspec.structs.replace(evaluated.effects, reservable=frozenset())
     return msgspec.structs.replace(evaluated, effects=effects)
-
-
-def _cost(evaluated: Evaluated) -> WriteCost:
-    effects = evaluated.effects
-    pairs = effects.writes + effects.loaded
-    return WriteCost(
-        effects.stored_bytes + min(len(evaluated.response.data), STORED_RESPONSE_BYTES_MAX),
-        len(pairs) + len(effects.deferred),
-        sum(map(len, map(key_of, pairs))),
-    )
-
-
-def _reads_during_staging(evaluated: Evaluated) -> int:
-    """Return the number of timestamps to leave for the reads that overtake a transaction."""
-    count = len(evaluated.effects.writes) + len(evaluated.effects.deferred)
-    pending = evaluated.effects.pending
-    if pending is not None:
-        return count // KEYS_PER_READ + pending.size_bytes // PENDING_BYTES_PER_READ
-    return count // KEYS_PER_READ if count > PART_PAIRS_MAX else 0
-
-
-def _share(query: Query, evaluated: Evaluated) -> Share:
-    """Return the tenant of a write and its part of the backlog, which also limits their number."""
-    effects = evaluated.effects
-    size_bytes = effects.stored_bytes + len(evaluated.response.data)
-    size_bytes += KEY_BYTES * (len(effects.writes) + len(effects.loaded))
-    size_bytes += DEFERRED_KEY_BYTES * len(effects.deferred)
-    if effects.pending is not None:
-        size_bytes += effects.pending.size_bytes
-    size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
-    return query.tenant.path, min(size_bytes, WRITE_BYTES_MAX)
 
 
 def _is_request_id_expired(query: Query, now_us: int) -> bool:
