@@ -38,6 +38,7 @@ _STATUS = frozenset({"status", "staged/status"})
 _GETS = _STATUS | {"files", "indexes"}
 _HEAD_BYTES_MAX = 4096
 _ALL_HEADS_BYTES_MAX = 1024 * 1024  # They are searched before admission (safety rule 29).
+_COLORED_BYTES_MAX = 64 * 1024  # of a diff, which the event loop colors (safety rule 29)
 _HEADS_TOO_LONG = (
     f"Invalid request. The multipart headers of all files exceed {_ALL_HEADS_BYTES_MAX} bytes. "
     "Send fewer files, or shorten their names."
@@ -202,7 +203,7 @@ def schema_response(request: SchemaRequest, outcome: Outcome, *, colors: bool = 
     fields = msgspec.json.decode(outcome.data, type=dict[str, msgspec.Raw])
     if outcome.http_status != HTTPStatus.OK:
         return Response(outcome.http_status, _encode({"error": fields}))
-    if colors and "diff" in fields:
+    if colors and 0 < len(fields.get("diff", b"")) <= _COLORED_BYTES_MAX:
         diff = colored(msgspec.json.decode(fields["diff"], type=str), request.diff)
         fields["diff"] = msgspec.Raw(_encode(diff))
     changed = request.writes and b"true" in outcome.stats

@@ -174,6 +174,14 @@ def test_diff_is_colored_on_request() -> None:
     assert not wants_colors("diff=summary")
 
 
+def test_long_diff_is_not_colored() -> None:
+    """The event loop would color each line, outside any turn of a query."""
+    diff = "+\n" * 100_000
+    outcome = QueryResponse(200, msgspec.json.encode({"diff": diff}), "", 9, 5)
+    response = schema_response(SchemaRequest("diff", diff="textual"), outcome, colors=True)
+    assert len(diff) == len(msgspec.json.decode(response.body)["diff"])
+
+
 def test_errors_have_a_message_and_no_code() -> None:
     """This holds for errors from the schema layer and for timeouts. A 401 names its scheme."""
     not_found = schema_response(
