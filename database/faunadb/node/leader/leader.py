@@ -73,6 +73,7 @@ from faunadb.node.leader.write_errors import (
     EXPIRED,
     NO_SPACE,
     NO_SPACE_LEFT,
+    NOT_PROPOSED,
     NOW_WRITES,
     RECLAIMING,
     RESPONSE_NOT_STORED,
@@ -261,7 +262,7 @@ class Leader:
         elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
             write.done(not_writable(obstacle))
         elif self._clock.monotonic_s() >= write.deadline_s:
-            write.done(DeadlineExceeded("The deadline passed before the write was proposed."))
+            write.done(DeadlineExceeded(NOT_PROPOSED))
         elif writes and evaluated.effects.pending is not None:
             self._propose_with_final_entries(write, evaluated, ts)
         elif refusal := check_backlog(
@@ -709,13 +710,13 @@ class Leader:
     def _propose_with_final_entries(self, write: Call, evaluated: Evaluated, ts: int) -> None:
         """Compute the entries that depend on `ts`, and check the write again (safety rule 52)."""
         share = backlog_share(write.query, evaluated)
-        outcome: Evaluated | TooManyPending = evaluated
+        outcome: Evaluated | FaunaError = evaluated
 
         def steps() -> Iterator[Writes]:
             nonlocal outcome
             try:
-                outcome = yield from self._tip.with_final_entries(write.query, evaluated, ts)
-            except TooManyPending as refusal:
+                outcome = yield from self._tip.with_final_entries(write, evaluated, ts)
+            except (DeadlineExceeded, TooManyPending) as refusal:
                 outcome = refusal.with_traceback(None)
 
         def propose(_: Writes) -> None:

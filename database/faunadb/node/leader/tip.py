@@ -17,7 +17,7 @@ from typing import cast
 
 import msgspec
 
-from faunadb.errors import FaunaError, QuotaExceeded, TooManyPending
+from faunadb.errors import DeadlineExceeded, FaunaError, QuotaExceeded, TooManyPending
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.model.role import Role
@@ -25,7 +25,7 @@ from faunadb.model.schema import Schema
 from faunadb.node.call import Call
 from faunadb.node.freeing import free_later
 from faunadb.node.leader.final_entries import finalize
-from faunadb.node.leader.write_errors import SCHEMA_LOADING, STALLED_COMMIT
+from faunadb.node.leader.write_errors import NOT_PROPOSED, SCHEMA_LOADING, STALLED_COMMIT
 from faunadb.node.overload.pauses import Evaluation, Failure
 from faunadb.node.overload.stalls import Stage
 from faunadb.node.query.engine import QueryEngine
@@ -266,13 +266,14 @@ class LeaderTip:
             self._claimed_bytes[database] += size_bytes
 
     def with_final_entries(
-        self, query: Query, evaluated: Evaluated, ts: int
+        self, write: Call, evaluated: Evaluated, ts: int
     ) -> Generator[Writes, None, Evaluated]:
         """Compute the pending entries of the transaction that is proposed next (safety rule 52).
 
         Yield an empty part after each step. A small transaction needs only one, and yields nothing.
-        Raises `TooManyPending` instead of holding the other writes for too long.
+        Raises `TooManyPending` or `DeadlineExceeded` instead of holding other writes for too long.
         """
+        query = write.query
         stalls = self._state.run_queue.evaluations.stalls
         schema = yield from self._schema_in_steps(evaluated.effects.database, ts)
         pieces = finalize(
@@ -284,6 +285,8 @@ class LeaderTip:
             on_internal_error=self._engine.on_internal_error,
         )
         while not stalls.is_barred(query, Stage.COMMIT):
+            if self._clock.monotonic_s() >= write.deadline_s:
+                raise DeadlineExceeded(NOT_PROPOSED)
             is_late = _is_late(self._clock)
             stalls.begin_turn()
             try:

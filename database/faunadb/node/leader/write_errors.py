@@ -50,6 +50,7 @@ THROTTLED = (
     f"response there for {REQUEST_HORIZON_US // 1_000_000} s. Retry later, delete more documents "
     "in each query, or return less data."
 )
+NOT_PROPOSED = "The deadline passed before the write was proposed."
 STALLED_COMMIT = (
     "The write was not applied. An indexed computed field that reads `TransactionTime()` has "
     "stalled the leader, which refuses such writes from these callers for ten minutes. Simplify "

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from faunadb.errors import DeadlineExceeded
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.executor.computed_index import IndexFieldEvaluator
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -440,6 +441,25 @@ def test_commit_of_many_documents_takes_steps_and_holds_only_writes(
     assert read[0].txn_ts < outcomes[0].txn_ts < other[0].txn_ts
     assert 3 * tip.STEP_DOCUMENTS_MAX == world.data("E.by(true).count()")
     world.check()
+
+
+def test_commit_stops_computing_entries_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World(COUNTED_BY_C, c=OPEN)
+    compute: Callable[..., Any] = IndexFieldEvaluator.compute_pending
+    computed = []
+
+    def slowly(*arguments: Any) -> Any:
+        computed.append(None)
+        world.cluster.now_s += query("").timeout_ms / 1000 / 10
+        return compute(*arguments)
+
+    outcomes = start_large_write(world)
+    monkeypatch.setattr(IndexFieldEvaluator, "compute_pending", slowly)
+    world.cluster.pump()
+
+    assert 0 < len(computed) <= 10
+    assert isinstance(outcomes[0], DeadlineExceeded)
+    assert 0 == world.data("E.all().count()")
 
 
 @pytest.mark.parametrize("place", LATE_PLACES)
