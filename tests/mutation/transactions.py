@@ -158,8 +158,8 @@ MUTATIONS = (
     Mutation(
         name="reservation holds back a revocation",
         file="node/leader/reservations.py",
-        old="[] if blockers and _changes_catalog(effects) else blockers",
-        new="blockers",
+        old="if blockers and _changes_catalog(effects):",
+        new="if False:",
         test=f"{NODE}/leader/test_reservations.py::test_only_conflicting_writes_to_documents_wait",
     ),
     Mutation(

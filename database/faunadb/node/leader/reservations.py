@@ -322,7 +322,11 @@ class Reservations:
         if database is None or not database.holders or not evaluated.writes:
             return []
         blockers = database.blockers(write, _written(effects, ts))
-        return [] if blockers and _changes_catalog(effects) else blockers
+        if blockers and _changes_catalog(effects):
+            # Otherwise sign-ups could starve any write that pauses. Its reservation is short.
+            is_trusted = write.query.tenant.is_trusted
+            return [] if is_trusted else [holder for holder in blockers if holder.is_on_loop]
+        return blockers
 
     def _examine_queue(self, database: _Database, now_s: float) -> None:
         """Grant the reservations that have no obstacle, and refuse those that would be late."""

@@ -207,3 +207,26 @@ def test_writes_of_users_do_not_starve_that_of_a_server_key(world: World) -> Non
 
     assert [200] == statuses([*sent[0]])
     assert granted(world)
+
+
+@pytest.mark.parametrize(("role", "waits"), [("visitor", True), ("admin", False)])
+def test_sign_up_of_a_restricted_caller_waits_for_a_paused_write(
+    world: World, role: str, *, waits: bool
+) -> None:
+    body = f"() => {{\n{VISIT}\nToken.create({{document: Shop(1)}}).id\n}}"
+    world.leader.data(f"Function.create({{name: 'signUp', role: 'admin', body: {body!r}}}).name")
+    privileges = "[{resource: 'signUp', actions: {call: true}}]"
+    world.leader.data(f"Role.create({{name: 'visitor', privileges: {privileges}}}).name")
+    caller = key(world, role)
+    sent = world.send(INVOICE % 100, 1, caller=key(world, "server"))
+    world.latency_s(VISIT)
+    while not granted(world):
+        world.iterate()
+
+    with frozen(world, sent):
+        (sign_up,) = world.send("signUp()", 1, caller=caller)
+        world.latency_s(LINES % 20)
+        assert waits == (not sign_up)
+
+    assert [200] == statuses([*world.finish([sign_up])])
+    assert waits == bool(sent[0])  # Otherwise it has conflicted again.
