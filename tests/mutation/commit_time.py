@@ -92,8 +92,8 @@ MUTATIONS = (
     Mutation(
         name="commit has no limit on its steps",
         file="store/writes/pending.py",
-        old="pending.size_bytes(steps)",
-        new="pending.size_bytes(0)",
+        old="pending.size_bytes(steps,",
+        new="pending.size_bytes(0,",
         test=f"{TESTS}::test_steps_at_the_commit_count_against_the_size_of_the_transaction",
     ),
     Mutation(
@@ -116,5 +116,19 @@ MUTATIONS = (
         old="may_build &= not _may_compute_with_commit_time(data, all_steps)",
         new="pass",
         test=f"{TESTS}::test_index_over_a_backfilled_transaction_time_has_the_time_of_the_commit",
+    ),
+    Mutation(
+        name="held writes resume in the order of their arrival",
+        file="node/leader/leader.py",
+        old="after=write.query.tenant.path",
+        new="",
+        test=f"{TESTS}::test_write_waits_for_one_staged_commit_of_another_tenant",
+    ),
+    Mutation(
+        name="final entries do not count against the size",
+        file="store/writes/pending.py",
+        old="steps, entries or increments",
+        new="steps, ()",
+        test=f"{TESTS}::test_entries_that_only_the_commit_finds_count_against_the_size",
     ),
 )

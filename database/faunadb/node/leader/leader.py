@@ -94,6 +94,7 @@ from faunadb.node.requests import NOT_BEGUN, Done, Evaluated, NotLeader, Outcome
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget
+from faunadb.node.tenants.tenant import TenantPath, common_depth
 from faunadb.ports import Clock, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
@@ -156,7 +157,8 @@ class Leader:
         self.proposals = Proposals(core, run_queue, disk_admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
         self._step_parts = StepParts(tip, clock, memory.backlog)
-        self._held: list[Work] = []  # waits for the worker number, or for the staged transaction
+        # Each tenant's work that waits for the worker number, or for the staged transaction.
+        self._held: list[tuple[TenantPath, Work]] = []
         self.removal_index = Index(0)  # the entry of the latest removal step
         self.role = tip.role  # before the entry at `final_index`
         self.final_index = Index(0)  # the `RoleEntry` after which this object is replaced
@@ -185,7 +187,7 @@ class Leader:
             elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
                 write.done(TooManyPending(TOO_MANY_WRITES, retry_after_s=1))
             elif not self.has_worker_number or self._is_staging:
-                self._held.append(partial(self._write_in_turn, [write]))
+                self._hold(write, partial(self._write_in_turn, [write]))
             elif not self._handle_retry(write, now_us):
                 self._evaluate(write, now_us, write.query.attempts_max)
         self.advance_reservations()  # The time between two reservations can be less than a tick.
@@ -351,7 +353,7 @@ class Leader:
         if self._is_staging:
             first = self.timestamps.take_from_gap(count)
             if not first:
-                self._held.append(partial(self.read_point, count, 0, done))
+                self._held.append(((), partial(self.read_point, count, 0, done)))
                 return
         elif count:
             first = self.timestamps.issue(self._cluster_clock.now_us(), count)
@@ -391,11 +393,18 @@ class Leader:
         self.has_worker_number = True
         self._resume_held()
 
-    def _resume_held(self) -> None:
-        held = self._held
+    def _hold(self, write: Call, resume: Work) -> None:
+        self._held.append((write.query.tenant.path, resume))
+
+    def _resume_held(self, after: TenantPath = ()) -> None:
+        """Resume the held work in order, but last that which is closest to the tenant `after`.
+
+        Otherwise one tenant could put any number of staged transactions before another's write.
+        """
+        held = sorted(self._held, key=lambda each: common_depth(each[0], after))
         self._held = []
-        for resume in held:
-            self._run_queue.run(resume)
+        for _, resume in held:
+            self._run_queue.defer(resume)
 
     def disk_measured(self) -> None:
         """Resume the writes that no longer have to wait for disk space."""
@@ -482,14 +491,14 @@ class Leader:
             each.write.done(NotLeader())
         held = self._held
         self._held = []
-        for resume in held:
+        for _, resume in held:
             resume()
 
     # -------------------------------------------------------------- writes that have paused
 
     def _on_paused_result(self, attempt: Attempt, outcome: Evaluated | Failure) -> None:
         if self._is_staging:
-            self._held.append(partial(self._on_paused_result, attempt, outcome))
+            self._hold(attempt.write, partial(self._on_paused_result, attempt, outcome))
             return
         write = attempt.write
         self.reservations.release(write)
@@ -583,7 +592,7 @@ class Leader:
         """Start an attempt that `reservations` has let through."""
         write = attempt.write
         if self._is_staging:
-            self._held.append(partial(self._retry, attempt))
+            self._hold(attempt.write, partial(self._retry, attempt))
         elif self._resigned:
             write.done(NotLeader())
         elif not attempt.is_on_loop:
@@ -618,7 +627,7 @@ class Leader:
         self, attempt: Attempt, outcome: Evaluated | FaunaError | NotLeader
     ) -> None:
         if self._is_staging:
-            self._held.append(partial(self._on_worker_result, attempt, outcome))
+            self._hold(attempt.write, partial(self._on_worker_result, attempt, outcome))
             return
         write = attempt.write
         self.reservations.release(write)
@@ -761,7 +770,7 @@ class Leader:
             else:
                 self._is_staging = False
                 propose(writes)
-                self._resume_held()
+                self._resume_held(after=write.query.tenant.path)
 
         self._is_staging = True
         self._memory.backlog.take(*share)

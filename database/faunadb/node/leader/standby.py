@@ -75,7 +75,7 @@ class StandbyLeader(Leader):
         if self._resigned or not self.timestamps.accepts_client_timestamp(last_txn_ts):
             done(0, Index(0))
         elif self.final_index:
-            self._held.append(partial(self.read_point, count, 0, done))
+            self._held.append(((), partial(self.read_point, count, 0, done)))
         elif error := _client_ahead_error(last_txn_ts, self._read_ts):
             raise error
         else:

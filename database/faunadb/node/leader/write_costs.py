@@ -9,12 +9,13 @@ from faunadb.node.tenants.budget import (
     WRITE_BYTES_MAX,
 )
 from faunadb.ports import WriteCost
+from faunadb.store.indexes.commit_time import DOCUMENT_BYTES
 from faunadb.store.keyspace.blocks import key_of
 from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
 from faunadb.store.writes.effects import PART_PAIRS_MAX
 
 KEYS_PER_READ = 8  # A member stages at least this many keys in the time that one read takes.
-PENDING_BYTES_PER_READ = 512  # The same for the size of pending documents.
+PENDING_BYTES_PER_READ = DOCUMENT_BYTES  # The same for the size of pending documents.
 
 
 def disk_cost(evaluated: Evaluated) -> WriteCost:

@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 from functools import lru_cache
+from itertools import takewhile
+from operator import eq
 
 import msgspec
 
@@ -59,6 +61,15 @@ def tenant_of(
         return Tenant(path)
     timeouts = [value for _, value in limits_on_path(databases, QUERY_TIMEOUT_MS)]
     return Tenant(path, limits_on_path(databases, REQUESTS_PER_SECOND), min(timeouts, default=0))
+
+
+def common_depth(one: TenantPath, other: TenantPath) -> int:
+    """Return the number of leading parts that two paths share.
+
+    >>> common_depth((1, 2, 3), (1, 5, 3)), common_depth((1, 2), (1, 2)), common_depth((), (1,))
+    (1, 2, 0)
+    """
+    return sum(takewhile(bool, map(eq, one, other)))
 
 
 def group_of(path: TenantPath) -> int:

@@ -12,7 +12,7 @@ The leader computes the entries of pending documents with the timestamp (`writes
 safety rule 52 in `docs/internals/safety.md`.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Protocol
 
@@ -25,9 +25,11 @@ from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries, 
 from faunadb.store.indexes.totals import Increments, add_document
 from faunadb.store.keyspace.key_encoding import has_transaction_time
 
-# What the work at the commit counts against the size limit of its transaction.
-DOCUMENT_BYTES = 512
-STEP_BYTES = 16
+# What the work at the commit counts against the size limit of its transaction. All other writes
+# wait for that work, so the limit must allow no more of it than takes about 0.15 s.
+DOCUMENT_BYTES = 8192
+STEP_BYTES = 256
+DATA_WEIGHT = 16  # for each byte of its fields and of the keys of its entries
 
 FieldPath = tuple[str, ...]  # The empty path stands for all fields of a document.
 
@@ -70,10 +72,10 @@ class PendingDocument(msgspec.Struct, frozen=True, array_like=True, gc=False):
     original_ts: int | None
     provisional: tuple[bytes, ...] = ()
 
-    def size_bytes(self, steps: int) -> int:
-        """Return what it counts against the size of its transaction if its fields take `steps`."""
-        own_bytes = len(self.data) + len(self.known) + sum(map(len, self.provisional))
-        return DOCUMENT_BYTES + own_bytes + STEP_BYTES * steps
+    def size_bytes(self, steps: int, prefixes: Iterable[bytes]) -> int:
+        """Return what it counts against its transaction, for these steps and entries or totals."""
+        data_bytes = len(self.data) + len(self.known) + sum(map(len, prefixes))
+        return DOCUMENT_BYTES + DATA_WEIGHT * data_bytes + STEP_BYTES * steps
 
 
 class Provisional(msgspec.Struct, frozen=True, gc=False):
@@ -170,7 +172,7 @@ def _provisional(
     )
     context.meter.charge_decoding(pending.data + pending.known)
     stored = [prefix for prefix in prefixes if prefix in before]
-    return Provisional(pending, pending.size_bytes(steps), stored, increments)
+    return Provisional(pending, pending.size_bytes(steps, prefixes), stored, increments)
 
 
 def with_values(context: IndexContext, values: Fields) -> IndexContext:

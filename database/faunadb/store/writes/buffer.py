@@ -46,6 +46,10 @@ DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth rememberin
 DEAD_RUNS_MAX = 64  # Per query.
 _FIRST_BLOCK_KEYS_MAX = 128
 _REVERSE_BLOCK_BYTES = 16 * 1024  # Such a block is filled pair by pair, so its size gains little.
+_PENDING_HINT = (
+    "An index entry that depends on `TransactionTime()` is computed during the commit. It counts "
+    "8 KiB, and 16 times the size of the values that it needs."
+)
 
 
 class TransactionTooLarge(QueryError):
@@ -353,6 +357,7 @@ class Buffer:
                 f"Transaction exceeded limit: got {logged} bytes, "
                 f"limit {TRANSACTION_BYTES_MAX} bytes. Split it into batches. The command "
                 "`faunadb bulk` or `kubectl fauna bulk` does that for updates and deletes.",
+                hints=(_PENDING_HINT,) if self.reserved_bytes else (),
             )
 
     def prepare_scans(self) -> None:

@@ -16,12 +16,13 @@ from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition
 from faunadb.model.values import Fields, Time, resolved
 from faunadb.store.indexes.commit_time import FieldEvaluator, PendingDocument, with_values
 from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries
+from faunadb.store.indexes.totals import Increments, add_document
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.meter import meter_of
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.constraints import check_unique
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects
-from faunadb.store.writes.increments import count_document
+from faunadb.store.writes.increments import buffer_increments
 
 
 def with_final_entries(
@@ -88,14 +89,16 @@ def _add_entries(
         if name in coll.computed_field_names and name not in values:
             values[name], spent = evaluator.compute_pending(coll, name, document, buffer.ts)
             steps += spent
-    buffer.reserved_bytes += pending.size_bytes(steps)
     context = IndexContext(buffer.scope, coll, evaluator.compute, buffer.ts, meter)
     context = with_values(context, values)
     entries = {}
+    increments: Increments = {}
     if index.is_aggregate:
-        count_document(buffer, context, index, document)
+        add_document(increments, context, index, document)
     else:
         entries = compute_entries(context, index, document)
+    buffer.reserved_bytes += pending.size_bytes(steps, entries or increments)
+    buffer_increments(buffer, increments)
     buffer.write(entries.items())  # It checks the size even without entries.
     return entries
 

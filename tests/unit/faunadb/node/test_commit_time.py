@@ -20,7 +20,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import ROOT, CollectionDefinition, IndexDefinition, IndexStatus
 from faunadb.node.leader import tip
 from faunadb.node.query import metered_reader
-from faunadb.node.requests import Query, SchemaCall
+from faunadb.node.requests import Caller, Query, SchemaCall
 from faunadb.store.documents import decode_document
 from faunadb.store.indexes.entries import IndexContext, compute_entries
 from faunadb.store.indexes.totals import Increments, add_document, decode_total
@@ -393,9 +393,23 @@ def test_steps_at_the_commit_count_against_the_size_of_the_transaction(
     costly = "Array.sequence(0, 500).fold(0, (a, b) => a + b)"
     is_costly = "e.t >= e.from" if place == "commit" else "e.t < e.from"
     world = World(BY_C, c=f"e => if ({is_costly}) {costly} else 0")
-    monkeypatch.setattr(buffer, "TRANSACTION_BYTES_MAX", 60_000)
+    monkeypatch.setattr(buffer, "TRANSACTION_BYTES_MAX", 1_000_000)
 
     response = world.write(f"Set.sequence(0, 20).forEach(_ => E.create({{{OPENING}}}))", "worker")
+
+    assert "Transaction exceeded limit" in response.summary
+
+
+@pytest.mark.parametrize("aggregates", ["", ', aggregates: [{kind: "count"}]'])
+def test_entries_that_only_the_commit_finds_count_against_the_size(aggregates: str) -> None:
+    terms = 'terms: [{field: "c", mva: true}, {field: "n", mva: true}]'
+    world = World(
+        f"indexes: {{by: {{{terms}{aggregates}}}}}", c="e => if (e.t < e.from) 0 else e.n"
+    )
+    create = f"E.create({{n: Array.sequence(0, 20), {OPENING}}})"
+
+    assert 200 == world.write(f"{create}.id", "worker").http_status
+    response = world.write(f"Set.sequence(0, 100).forEach(_ => {create})", "worker")
 
     assert "Transaction exceeded limit" in response.summary
 
@@ -441,6 +455,26 @@ def test_commit_of_many_documents_takes_steps_and_holds_only_writes(
     assert read[0].txn_ts < outcomes[0].txn_ts < other[0].txn_ts
     assert 3 * tip.STEP_DOCUMENTS_MAX == world.data("E.by(true).count()")
     world.check()
+
+
+def test_write_waits_for_one_staged_commit_of_another_tenant() -> None:
+    world = World(BY_C, c=OPEN)
+    world.data('Database.create({name: "busy"}).name')
+    busy = Caller(path=("busy",))
+    schema = json.dumps({"c": {"body": OPEN}})
+    create = f'Collection.create({{name: "E", computed_fields: {schema}, {BY_C}}}).name'
+    world.leader.submit(query(create, caller=busy))
+    world.cluster.pump()
+    run_workers(world.leader)
+    text = f"Set.sequence(0, {2 * tip.STEP_DOCUMENTS_MAX}).forEach(_ => E.create({{{OPENING}}}))"
+
+    large: Any = [world.leader.submit(query(text, caller=busy)) for _ in range(12)]
+    waiting = [outcomes for outcomes in large if not outcomes]
+    small: Any = world.leader.submit(query("E.create({t: 0, from: 1}).id"))
+    world.cluster.pump()
+
+    assert len(waiting) > 5
+    assert sum(each[0].txn_ts < small[0].txn_ts for each in waiting) <= 2  # One may be in the log.
 
 
 def test_commit_stops_computing_entries_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
