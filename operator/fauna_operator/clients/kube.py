@@ -8,8 +8,8 @@ Invariants:
 - Every name and label is validated before it becomes part of a path or a selector.
 - Responses are rejected while the local clock differs too much from the API server's.
 
-Note: `kubernetes.aio.dynamic` normally discovers every API of the server at startup. This module
-skips discovery by calling its `request` method with the fixed paths in `PATHS`.
+Note: the library provides only the configuration, the credentials and the connection. Its dynamic
+client would discover every API of the server at startup, and format a traceback for every 404.
 """
 
 import asyncio
@@ -20,14 +20,15 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Se
 from contextlib import aclosing
 from email.utils import parsedate_to_datetime
 from functools import partial
-from typing import Any, Protocol
+from http import HTTPStatus
+from typing import Protocol
+from urllib.parse import urlencode, urlsplit
+from urllib.request import getproxies, proxy_bypass
 
 import aiohttp
 import msgspec
 from kubernetes.aio import config
 from kubernetes.aio.client import ApiClient, Configuration
-from kubernetes.aio.dynamic import DynamicClient
-from kubernetes.aio.dynamic.exceptions import DynamicApiError
 from yaml import YAMLError
 
 from fauna_operator.clients.decoding import (
@@ -163,7 +164,7 @@ class Kube:
 
     def __init__(self, client: ApiClient, fence: Callable[[], None] = lambda: None) -> None:
         self._fence = fence
-        self._client = DynamicClient(client)  # type: ignore[no-untyped-call]
+        self._client = client
         self._slots = CallSlots(CALLS_MAX, NAMESPACE_CALLS_MAX)
         self._large_slot = CallSlots(1, 1)  # for a response of up to `LARGE_BYTES_MAX`
         self._holdings = Holdings()
@@ -353,26 +354,32 @@ class Kube:
             async with self._slots.hold(_namespace_of(path)), asyncio.timeout(TIMEOUT_S):
                 if verb != "get":
                     self._fence()
-                response = await self._client.request(
-                    verb,
-                    path,
-                    body=body,
-                    query_params=list(query),
-                    header_params={"Accept": accept},
-                    content_type=content_type,
-                    serialize=False,
-                )
+                headers = {"Accept": accept, "Content-Type": content_type}
+                response = await self._request(verb.upper(), path, query, headers, body)
                 text = await read_body(response, bytes_max)
-        except DynamicApiError as error:
-            raise _to_operator_error(error) from None
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             if verb != "get" and isinstance(error, TimeoutError):
                 why = f"no response in {TIMEOUT_S:g} s; check the API server and its webhooks"
                 raise WriteTimedOut(f"{verb} {path}: {why}") from error
             reason = error_message(error) or type(error).__name__
             raise Unreachable(f"{verb} {path}: {reason}") from error
+        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise _to_operator_error(response, text)
         _check_clock_skew(response.headers)
         return text
+
+    async def _request(
+        self, method: str, path: str, query: Query, headers: dict[str, str], body: Manifest | None
+    ) -> aiohttp.ClientResponse:
+        """Add the credentials, which the library refreshes, and return the unread response."""
+        client = self._client
+        headers |= client.default_headers
+        await client.update_params_for_auth(headers, [], ["BearerToken"], path, method, body)
+        url = client.configuration.host + path + (f"?{urlencode(query)}" if query else "")
+        response: aiohttp.ClientResponse = (
+            await client.call_api(method, url, headers, body)
+        ).response
+        return response
 
 
 async def connect(kubeconfig: str | None) -> ApiClient:
@@ -395,7 +402,19 @@ async def connect(kubeconfig: str | None) -> ApiClient:
             else "not running in a pod; use --kubeconfig"
         )
         raise Refused(f"{problem}: {error}") from error
+    # With `trust_env`, every request would look for a proxy and a `.netrc` file in a thread.
+    configuration.client_session_kwargs = {
+        "trust_env": False,
+        "cookie_jar": aiohttp.DummyCookieJar(),
+    }
+    configuration.proxy = configuration.proxy or _environment_proxy(configuration.host)
     return ApiClient(configuration)
+
+
+def _environment_proxy(url: str) -> str | None:
+    """Return the proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` select for a URL, if any."""
+    parts = urlsplit(url)
+    return None if proxy_bypass(parts.hostname or "") else getproxies().get(parts.scheme)
 
 
 def _check_clock_skew(headers: Mapping[str, str]) -> None:
@@ -461,20 +480,21 @@ def _valid(pattern: re.Pattern[str], text: str) -> str:
     return text
 
 
-def _to_operator_error(error: Any) -> Exception:
-    message = _message(error.body) or f"{error.status} {error.reason}"
-    if error.status in (404, 409, 410, 412):
+def _to_operator_error(response: aiohttp.ClientResponse, body: bytearray | None) -> Exception:
+    status = response.status
+    message = _message(body or b"null") or f"{status} {response.reason}"
+    if status in (404, 409, 410, 412):
         return Stale(message)
-    if error.status == 500 and "failed calling webhook" in message:
+    if status == 500 and "failed calling webhook" in message:
         return WebhookDown(message)
-    if error.status == 429 or error.status >= 500:
+    if status == 429 or status >= 500:
         return Unreachable(message)
-    return Refused(message, code=str(error.status))
+    return Refused(message, code=str(status))
 
 
-def _message(body: str | bytes | None) -> str:
+def _message(body: bytes | bytearray) -> str:
     try:
-        decoded = msgspec.json.decode(body or b"null")
+        decoded = msgspec.json.decode(body)
     except msgspec.DecodeError:
-        return str(body)
+        return body.decode(errors="replace")
     return str(decoded.get("message", "")) if isinstance(decoded, Mapping) else ""

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from email.utils import formatdate
+from pathlib import Path
 from time import time
 from unittest.mock import Mock
 
@@ -12,7 +13,7 @@ from aiohttp import web
 from kubernetes.aio.client import ApiClient, Configuration
 
 from fauna_operator.clients import kube
-from fauna_operator.clients.kube import CALLS_MAX, Kube
+from fauna_operator.clients.kube import CALLS_MAX, Kube, connect
 from fauna_operator.errors import (
     OperatorError,
     Refused,
@@ -22,6 +23,7 @@ from fauna_operator.errors import (
     WriteTimedOut,
 )
 from fauna_operator.model.objects import Object
+from support.k8s.apiserver import ApiServer
 
 HOUR_S = 3_600.0
 LEASE = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "one"}}
@@ -120,13 +122,14 @@ def test_failed_call_of_a_webhook_is_recognized() -> None:
 
 def test_only_a_write_that_hangs_is_held_like_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kube, "TIMEOUT_S", 0)
-    hanging = Mock(request=lambda *_, **__: asyncio.Event().wait())
-    monkeypatch.setattr(kube, "DynamicClient", lambda _: hanging)
+    hanging = Mock(
+        default_headers={}, update_params_for_auth=lambda *_, **__: asyncio.Event().wait()
+    )
 
     with pytest.raises(WriteTimedOut, match="webhooks"):
-        asyncio.run(Kube(Mock()).delete("Pod", "space", "one", {}))
+        asyncio.run(Kube(hanging).delete("Pod", "space", "one", {}))
     with pytest.raises(Unreachable, match="TimeoutError"):
-        asyncio.run(Kube(Mock()).get("Pod", "space", "one"))
+        asyncio.run(Kube(hanging).get("Pod", "space", "one"))
 
 
 def test_oversized_response_is_not_mistaken_for_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -134,3 +137,32 @@ def test_oversized_response_is_not_mistaken_for_a_refusal(monkeypatch: pytest.Mo
 
     with pytest.raises(Unreachable, match="an object has more than"):
         asyncio.run(get_with_response(200, {}, {**LEASE, "padding": "a" * kube.PAGE_BYTES_MAX}))
+
+
+@pytest.mark.parametrize(("no_proxy", "expected"), [("", "proxy"), ("127.0.0.1", "server")])
+def test_proxy_is_taken_from_the_environment_once(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, no_proxy: str, expected: str
+) -> None:
+    received = []
+
+    def application(name: str) -> web.Application:
+        async def handle(request: web.Request) -> web.Response:
+            received.append((name, request.headers["Authorization"]))
+            return web.json_response(LEASE)
+
+        created = web.Application()
+        created.add_routes([web.get("/{path:.*}", handle)])
+        return created
+
+    async def main() -> None:
+        async with serve(application("server")) as server, serve(application("proxy")) as proxy:
+            monkeypatch.setenv("http_proxy", proxy)
+            monkeypatch.setenv("no_proxy", no_proxy)
+            monkeypatch.delenv("NO_PROXY", raising=False)
+            async with await connect(str(ApiServer(tmp_path, 0).kubeconfig("program", server))) as client:
+                monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
+                monkeypatch.setenv("no_proxy", "")
+                await Kube(client).get("Lease", "space", "one")
+
+    asyncio.run(main())
+    assert [(expected, "Bearer program-token")] == received
