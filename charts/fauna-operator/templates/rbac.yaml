@@ -75,10 +75,7 @@ metadata:
   labels: {{ $labels }}
 rules:
   - apiGroups: [""]
-    resources: [nodes]
-    verbs: [list]
-  - apiGroups: [""]
-    resources: [persistentvolumes]
+    resources: [nodes, persistentvolumes]
     verbs: [get, list]
   {{- if contains "," (include "fauna-operator.namespaces" .) }}
   # A Role is deleted with its namespace, so it cannot show that a tenant's namespace is gone.

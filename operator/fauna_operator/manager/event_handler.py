@@ -46,7 +46,6 @@ OWNER_LABELS = {  # label -> kind of the resource that the label's value names
 ARCHIVE = "ClusterArchive"  # the work queue's name for the archive controller; not a real kind
 TENANTS = "ClusterTenants"  # the same for the tenants controller
 ARCHIVE_INPUT_KINDS = ("FaunaCluster", "FaunaBackup", "Secret")
-ALL_CLUSTERS = ("", "")  # the key for a change that affects every cluster
 NO_CLUSTER = "-"  # not a valid object name, so it matches no cluster
 
 
@@ -81,7 +80,7 @@ class EventHandler:
             self._queue.wake("FaunaCluster", *cluster)
         if kind == "FaunaRoleChange":
             self._queue.wake("FaunaCluster", *cluster)
-        if kind in ARCHIVE_INPUT_KINDS and cluster != ALL_CLUSTERS:
+        if kind in ARCHIVE_INPUT_KINDS:
             self._queue.wake(ARCHIVE, *cluster)
         if kind == "FaunaCluster":
             self._queue.wake(TENANTS, *cluster)
@@ -132,7 +131,7 @@ class EventHandler:
     def record_names(self, kind: str, namespace: str, keys: Collection[Key]) -> None:
         """End a list whose objects have been passed to `enqueue`, as `record_list` does."""
         present = {(kind, *key) for key in keys}
-        for cluster in self.changes.record_list(kind, namespace, present) - {ALL_CLUSTERS}:
+        for cluster in self.changes.record_list(kind, namespace, present):
             if kind == STORE_KIND:
                 self._wake_clusters(cluster[0])
             else:
@@ -158,11 +157,9 @@ def _object_ref(kind: str, metadata: Mapping[str, Any]) -> ObjectRef:
 
 
 def _cluster_key(kind: str, item: Mapping[str, Any]) -> Key:
-    """Return the FaunaCluster that an object belongs to, or `ALL_CLUSTERS` for a Node."""
+    """Return the FaunaCluster that an object belongs to."""
     metadata = item["metadata"]
     spec = item.get("spec", {})
-    if kind == "Node":
-        return ALL_CLUSTERS
     match kind:
         case "FaunaCluster":
             name = metadata["name"]

@@ -38,6 +38,7 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.clock import SteadyClock
 from fauna_operator.runtime.metrics import Metrics
+from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.read_cache import ReadCache
 from fauna_operator.runtime.tenant_gate import TenantGate
 from fauna_operator.runtime.workqueue import WorkQueue
@@ -81,6 +82,7 @@ async def _run_term(
 ) -> None:
     """Wait for the Lease and lead until it is lost. No state carries over to the next term."""
     changes = ChangeTracker()
+    nodes = NodeCache(kube)
     namespaces = settings.namespaces or ("",)
     try:
         async with (
@@ -92,13 +94,19 @@ async def _run_term(
             log.info("leading as %s", settings.identity)
             metrics.is_leader = True
             queue = _work_queue(
-                kube, admin_session, metrics, changes, settings.policy, namespaces=namespaces
+                kube,
+                admin_session,
+                metrics,
+                changes,
+                settings.policy,
+                namespaces=namespaces,
+                nodes=nodes,
             )
             monitor = WatchMonitor(watchdog, metrics, namespaces)
             handler = EventHandler(queue, changes)
             group.create_task(lease.hold())
             group.create_task(queue.run())
-            group.create_task(run_resync(kube, handler, namespaces, watchdog, metrics))
+            group.create_task(run_resync(kube, handler, namespaces, watchdog, metrics, nodes=nodes))
             group.create_task(run_watches(handler, settings, monitor))
             group.create_task(run_watchdog(watchdog))
     except* LeaseLost as lost:
@@ -127,6 +135,7 @@ def _work_queue(
     policy: OperatorPolicy,
     *,
     namespaces: tuple[str, ...] = ("",),
+    nodes: NodeCache | None = None,
 ) -> WorkQueue:
     """Return a work queue with all controllers registered."""
     locks, clock = ClusterLocks(), SteadyClock()
@@ -143,6 +152,7 @@ def _work_queue(
                 wall_clock=clock,
                 changes=changes,
                 fleet=fleet,
+                nodes=nodes,
                 read_report=partial(read_report, admin_session, key[0]),
                 policy=policy,
             ),

@@ -8,22 +8,19 @@ cluster's label. A watch reports only changes, so each start of one is followed 
 
 import asyncio
 import ctypes
-import hashlib
 import logging
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
-import msgspec
-
 from fauna_operator.clients.kube import Kube, Kubernetes
-from fauna_operator.errors import OperatorError, Refused
+from fauna_operator.errors import OperatorError
 from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, EventHandler, object_key
 from fauna_operator.manager.watchdog import RELIST, Watchdog
-from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.names import CLUSTER
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.metrics import Metrics, summary
+from fauna_operator.runtime.node_cache import NodeCache
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +34,8 @@ async def run_resync(
     namespaces: tuple[str, ...],
     watchdog: Watchdog,
     metrics: Metrics,
+    *,
+    nodes: NodeCache,
 ) -> None:
     """List all relevant objects once per interval and pass them to `handler`, until cancelled."""
     kinds = (*CUSTOM_KINDS, *CHILD_KINDS)
@@ -57,7 +56,7 @@ async def run_resync(
                         keys.add(object_key(child))
                     handler.record_names(kind, namespace, keys)
         with _log_list_error("Node"):
-            handler.record_list("Node", "", await _list_nodes(kube))
+            await nodes.refresh()
         _trim_heap()
         await asyncio.sleep(PAUSE_S_MIN)
         with suppress(TimeoutError):
@@ -96,23 +95,6 @@ async def root_secret_versions(kube: Kubernetes, clusters: Sequence[Object]) -> 
                 version = secret["metadata"]["resourceVersion"]
                 found.append({"metadata": {**metadata, "resourceVersion": version}})
     return found
-
-
-async def _list_nodes(kube: Kube) -> Sequence[Object]:
-    """Return all Nodes, or [] if the operator is not permitted to list them.
-
-    Every kubelet heartbeat changes a Node's resourceVersion. It is replaced by a hash of the
-    labels, spec and readiness, so that heartbeats do not count as changes.
-    """
-    try:
-        nodes = [dict(node) for node in await kube.find("Node", "")]
-    except Refused:
-        return []
-    for node in nodes:
-        relevant = (node["metadata"].get("labels"), node.get("spec"), is_ready(node))
-        version = hashlib.sha256(msgspec.json.encode(relevant)).hexdigest()
-        node["metadata"] = {**node["metadata"], "namespace": "", "resourceVersion": version}
-    return nodes
 
 
 def _trim_heap() -> None:

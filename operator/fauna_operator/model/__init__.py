@@ -37,13 +37,13 @@ from fauna_operator.model.api.cluster.status import RestoreOrigin
 from fauna_operator.model.certificates import Authorities, Certificate
 from fauna_operator.model.desired import Desired
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.nodes import Node
 from fauna_operator.model.observed import (
     Configuration,
     ConfigurationId,
     Inventory,
     Job,
     MemberResponse,
-    Node,
     Observed,
     Peer,
     Pod,

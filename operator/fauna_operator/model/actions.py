@@ -388,6 +388,7 @@ class Plan(msgspec.Struct, frozen=True):
     operation_type: OperationType | None = None  # that the actions belong to, if any
     progress_reason: Reason | None = None  # of Reconciling; None for routine maintenance
     waiting: bool = False  # blocked by something that may end at any moment, so poll for it
+    uses_node_list: bool = False  # the actions require a fresh `Inventory.node_list`
     staging: Staging = Staging()
     # The refused work that is still needed. Each entry is a sequence that is retried in order.
     retries: tuple[tuple[Action, ...], ...] = ()

@@ -26,6 +26,7 @@ from fauna_operator.model.certificates import (
 from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.limits import truncated
+from fauna_operator.model.nodes import Node, NodeList
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem, Refusals
 from fauna_operator.model.restores import RestoreRequest
@@ -148,10 +149,9 @@ class Pvc(msgspec.Struct, frozen=True):
         """Return whether this very PVC, and not its original, belongs to that FaunaCluster."""
         return self.cluster_uid == cluster_uid and not self.copied
 
-    def is_pinned_outside(self, nodes: Iterable["Node"]) -> bool:
+    def is_pinned_outside(self, nodes: Iterable[Node]) -> bool:
         """Return whether its volume is known to be pinned, and to none of `nodes`."""
-        names = (name for node in nodes for name in (node.name, node.hostname))
-        return bool(self.nodes) and set(self.nodes or ()).isdisjoint(names)
+        return bool(self.nodes) and not any(node.is_among(self.nodes or ()) for node in nodes)
 
 
 class ConfigurationId(msgspec.Struct, frozen=True):
@@ -394,17 +394,6 @@ class Watermark(msgspec.Struct, frozen=True, rename="camel"):
         return self.index, self.ts_ceiling
 
 
-class Node(msgspec.Struct, frozen=True):
-    """A Kubernetes node."""
-
-    name: str
-    ready: bool
-    hostname: str = ""  # the hostname label, to which local volumes are pinned
-    zone: str = ""  # value of the label named by spec.scheduling.zoneKey
-    out_of_service: bool = False  # has the taint by which an administrator declares it shut down
-    cordoned: bool = False
-
-
 class TemplateHistory(msgspec.Struct, frozen=True):
     """The outcome of past rollouts, stored in the ConfigMap `{cluster}-template`."""
 
@@ -460,8 +449,16 @@ class Inventory(msgspec.Struct, frozen=True):
     root_secret: RootSecretState = RootSecretState()
     server_secret_error: str = ""  # why the Secret in spec.tls is unusable; "" if it is usable
     lacks_service_name: bool = False  # the certificate in that Secret is for other names
-    nodes: tuple[Node, ...] | None = None  # None if RBAC denies listing nodes
+    # The nodes of these pods and pinned volumes, read afresh; None if RBAC denies access.
+    nodes: tuple[Node, ...] | None = None
+    node_list: NodeList | None = None  # shared by all clusters; None if RBAC denies access
     templates: TemplateHistory = TemplateHistory()
+
+    @property
+    def knows_nodes(self) -> bool:
+        """Whether a node that `nodes` lacks is gone. An API without any Node is not trusted."""
+        is_any_listed = self.node_list is not None and bool(self.node_list.by_name)
+        return self.nodes is not None and (bool(self.nodes) or is_any_listed)
 
 
 class Observed(msgspec.Struct, frozen=True):
@@ -534,6 +531,10 @@ class Observed(msgspec.Struct, frozen=True):
     def pvc(self, member_id: int) -> Pvc | None:
         """Return a member's PVC, or None if it has none."""
         return next((pvc for pvc in self.inventory.pvcs if pvc.member_id == member_id), None)
+
+    def node(self, name: str) -> Node | None:
+        """Return the node of one of the cluster's pods, or None if it is gone or unknown."""
+        return next((node for node in self.inventory.nodes or () if node.name == name), None)
 
     def creation_refusal(self, name: str) -> str:
         """Return why the creation of the object `name` was recently refused, or ""."""

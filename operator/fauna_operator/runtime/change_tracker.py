@@ -34,7 +34,6 @@ class ChangeTracker:
         self._known: dict[ObjectRef, tuple[str, Key]] = {}
         self._counts: Counter[Key] = Counter()
         self._kind_counts: Counter[tuple[str, str]] = Counter()  # by kind and namespace
-        self._global_count = 0  # changes that affect every cluster
         self._listed_at_s: dict[tuple[str, str], float] = {}  # by kind and namespace
         # The outlines of deleted FaunaDatabases of shared clusters. Their reconcilers remove them.
         self.tombstones: dict[Key, Object] = {}
@@ -53,9 +52,9 @@ class ChangeTracker:
         else:
             del self._known[ref]
         self._kind_counts[ref[:2]] += 1
-        self._increment(cluster)
+        self._counts[cluster] += 1
         if before is not None and before[1] != cluster:
-            self._increment(before[1])
+            self._counts[before[1]] += 1
         return True
 
     def record_own_write(self, ref: ObjectRef, before: str, after: str) -> None:
@@ -95,7 +94,7 @@ class ChangeTracker:
 
     def count(self, cluster: Key) -> int | None:
         """Return the cluster's change count, or None if a list is too old to rule out changes."""
-        return self._counts[cluster] + self._global_count if self._is_current() else None
+        return self._counts[cluster] if self._is_current() else None
 
     def kind_count(self, kind: str, namespace: str) -> int | None:
         """Like `count`, for the objects of a kind in a namespace. Own writes count too."""
@@ -108,9 +107,3 @@ class ChangeTracker:
     def _is_current(self) -> bool:
         oldest = min(self._listed_at_s.values(), default=float("-inf"))
         return self._clock() - oldest <= LIST_AGE_S_MAX
-
-    def _increment(self, cluster: Key) -> None:
-        if any(cluster):  # a label can make the name empty, but not the namespace
-            self._counts[cluster] += 1
-        else:
-            self._global_count += 1

@@ -30,7 +30,8 @@ from fauna_operator.runtime.read_cache import ReadCache
 
 CLUSTER_SCOPED_READS = frozenset(
     {
-        ("list", "Node"),  # to detect lost and drained nodes
+        ("get", "Node"),  # to detect lost and drained nodes
+        ("list", "Node"),  # to count the nodes, and to find one by its hostname
         ("list", "PersistentVolume"),  # to find volumes that outlived their PVCs
         ("get", "PersistentVolume"),  # to find the node of a member's volume
         ("get", "Namespace"),  # only the reconciled object's, to detect its deletion

@@ -11,7 +11,8 @@ the cluster is blocked, which can last for days. Between two idle reconciles, th
 queried every `LEADER_POLL_S`, so that a member that is cut off soon leaves the client Services.
 
 Note: a cached observation is used only to confirm that there is nothing to do. Before any action or
-status write, the reconciler reads everything from Kubernetes again.
+status write, the reconciler reads everything from Kubernetes again. Only the list of all Nodes is
+shared, and it is refreshed before an action that depends on it.
 """
 
 import logging
@@ -19,7 +20,7 @@ import random
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 import msgspec
@@ -32,6 +33,7 @@ from fauna_operator.controllers.cluster.act import Actor, AdminAction
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.fleet import Fleet
+from fauna_operator.controllers.cluster.observe.nodes import agrees_with
 from fauna_operator.controllers.cluster.observe.observe import (
     is_leader_unchanged,
     observe,
@@ -80,6 +82,7 @@ from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.inheritance import INHERITED, inherited, outdated_patches
 from fauna_operator.runtime.metrics import Metrics
+from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.refusals import RefusalLog
 from fauna_operator.runtime.writer import ResourceWriter
@@ -125,12 +128,14 @@ class ClusterReconciler(Reconciler):
         wall_clock: Callable[[], float] | None = None,
         changes: ChangeTracker | None = None,
         fleet: Fleet | None = None,
+        nodes: NodeCache | None = None,
         read_report: ReadReport | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, clock, policy=policy)
         self._changes = changes
         self._fleet = fleet or Fleet(self._kube, (self._namespace,), policy)
+        self._nodes = nodes or NodeCache(self._kube)
         self._cached: CachedObservation | None = None
         self._due_at_s = 0.0  # until then, a poll of the leader can stand in for a reconcile
         self._wall_clock = wall_clock
@@ -160,7 +165,7 @@ class ClusterReconciler(Reconciler):
     async def reconcile(self) -> float | None:
         """Reconcile once. Returns the requeue delay in seconds, or None if the cluster is gone."""
         count = self._changes.count(self._key) if self._changes else None
-        cached = self._cached
+        cached = self._cached = self._with_latest_nodes(self._cached)
         remaining_s = self._due_at_s - self._clock()
         if cached is not None and cached.count == count and remaining_s > 0:
             if await is_leader_unchanged(self._members, cached.desired, cached.observed):
@@ -177,7 +182,20 @@ class ClusterReconciler(Reconciler):
         self._due_at_s = self._clock() + delay_s
         return LEADER_POLL_S
 
-    async def _reconcile_from_api(self, count: int | None) -> float | None:
+    def _with_latest_nodes(self, cached: CachedObservation | None) -> CachedObservation | None:
+        """Return `cached` with the last list of Nodes, or None if one of its own has changed."""
+        latest = self._nodes.latest
+        if cached is None or cached.observed.inventory.node_list is latest:
+            return cached
+        if not agrees_with(cached.observed.inventory, latest):
+            return None
+        inventory = msgspec.structs.replace(cached.observed.inventory, node_list=latest)
+        observed = msgspec.structs.replace(cached.observed, inventory=inventory)
+        return replace(cached, observed=observed)
+
+    async def _reconcile_from_api(
+        self, count: int | None, *, has_listed_nodes: bool = False
+    ) -> float | None:
         """Read everything from Kubernetes, write the status and act. Returns as `reconcile`."""
         self._cached = None
         resource = await self._read("FaunaCluster")
@@ -198,6 +216,9 @@ class ClusterReconciler(Reconciler):
         raw = await self._observe(resource, desired, now)
         observed = self._with_history(raw)
         decision = await self._plan(desired, observed, now)
+        if decision.uses_node_list and not has_listed_nodes:
+            await self._nodes.refresh()  # This can outlast the leader's status, so observe again.
+            return await self._reconcile_from_api(count, has_listed_nodes=True)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
         self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
         writer = self._writer_for(resource)
@@ -265,7 +286,9 @@ class ClusterReconciler(Reconciler):
             archived_index = await read_archived_index(
                 self._kube, self._read_report, desired, resource, self._policy.member_image
             )
-            raw = await observe(self._kube, self._members, resource, desired, now=now)
+            raw = await observe(
+                self._kube, self._members, resource, desired, now=now, nodes=self._nodes
+            )
         except Exception:
             await self._record_failed_observation(resource)
             raise

@@ -159,7 +159,9 @@ def test_proxy_is_taken_from_the_environment_once(
             monkeypatch.setenv("http_proxy", proxy)
             monkeypatch.setenv("no_proxy", no_proxy)
             monkeypatch.delenv("NO_PROXY", raising=False)
-            async with await connect(str(ApiServer(tmp_path, 0).kubeconfig("program", server))) as client:
+            async with await connect(
+                str(ApiServer(tmp_path, 0).kubeconfig("program", server))
+            ) as client:
                 monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
                 monkeypatch.setenv("no_proxy", "")
                 await Kube(client).get("Lease", "space", "one")

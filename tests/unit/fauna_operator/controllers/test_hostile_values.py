@@ -98,7 +98,7 @@ ALTERNATIVES = (
 )
 ALLOWED_PATH = re.compile(
     rf"/apis?/[a-z0-9./]+/namespaces/{NAMESPACE}/[a-z]+(/[-a-z0-9.]+(/status)?)?"
-    rf"|/api/v1/(nodes|persistentvolumes(/[-a-z0-9.]+)?|namespaces/{NAMESPACE})"
+    rf"|/api/v1/((nodes|persistentvolumes)(/[-a-z0-9.]+)?|namespaces/{NAMESPACE})"
 )
 ALLOWED_SELECTOR = re.compile(r"([-\w./]{1,317}=[-\w.]{1,63}(,|$))+", re.ASCII)
 METHODS = [name for name, _ in inspect.getmembers(Kubernetes, inspect.iscoroutinefunction)]
@@ -129,6 +129,9 @@ class Tap:
     def __init__(self, env: RestoreEnvironment) -> None:
         self.env, self.wire = env, Wire()
         self.addressed: list[str] = []  # the names and label values that the calls contained
+
+    def scan(self, kind: str, namespace: str) -> Any:
+        return self.env.scan(kind, namespace)
 
     def __getattr__(self, method: str) -> Any:
         async def call(*arguments: Any, **options: Any) -> Any:

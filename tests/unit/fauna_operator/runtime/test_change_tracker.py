@@ -13,7 +13,7 @@ import pytest
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.cluster.reconciler import IDLE_S, LEADER_POLL_S, ClusterReconciler
-from fauna_operator.manager.event_handler import ALL_CLUSTERS, EventHandler
+from fauna_operator.manager.event_handler import EventHandler
 from fauna_operator.model import MemberResponse, names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, LIST_AGE_S_MAX, ChangeTracker
 from fauna_operator.runtime.workqueue import WorkQueue
@@ -109,16 +109,15 @@ def test_idle_cluster_reads_api_server_only_after_a_change(
     assert (0, True, 0) == (idle, read_count(env, cluster) > 5, read_count(env, cluster))
 
 
-@pytest.mark.parametrize("owner", [("default", "other"), ALL_CLUSTERS])
+@pytest.mark.parametrize("owner", [("default", "other"), KEY])
 def test_change_invalidates_only_affected_clusters(
     env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock, owner: tuple[str, str]
 ) -> None:
-    """A change to a Node affects every cluster."""
     cluster = idle_reconciler(env, changes, clock)
 
-    changes.record(("Node", "", "n1"), "1", owner)
+    changes.record(POD, "1", owner)
 
-    assert (owner == ALL_CLUSTERS) == (read_count(env, cluster) > 0)
+    assert (owner == KEY) == (read_count(env, cluster) > 0)
 
 
 def test_quorum_loss_is_detected_without_kubernetes_event(

@@ -20,6 +20,7 @@ from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.diagnosis import diagnose_pod
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
+from fauna_operator.controllers.cluster.observe.nodes import NodeReader
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
 from fauna_operator.controllers.job.observe import parse_job, read_job
 from fauna_operator.errors import OperatorError, Refused, Stale
@@ -28,7 +29,6 @@ from fauna_operator.model import (
     Inventory,
     Job,
     MemberResponse,
-    Node,
     Observed,
     Pod,
     RestoreRequest,
@@ -37,23 +37,33 @@ from fauna_operator.model import (
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.enums import RestorePhase
+from fauna_operator.model.nodes import NodeList
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of, member_id
+from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.role_changes import read_role_changes
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again
 
 
 async def observe(
-    kube: KubernetesReader, members: AdminApi, resource: Object, desired: Desired, *, now: float
+    kube: KubernetesReader,
+    members: AdminApi,
+    resource: Object,
+    desired: Desired,
+    *,
+    now: float,
+    nodes: NodeCache | None = None,
 ) -> Observed:
     """Read the current state of a cluster. Raises `OperatorError` if Kubernetes cannot be read.
 
-    The durations in the result are empty until `Timers.update` fills them in.
+    The durations in the result are empty until `Timers.update` fills them in. Without `nodes`, all
+    Nodes are listed.
     """
-    inventory, ca_secret, config_map = await _read_inventory(kube, desired)
+    node_list = await (nodes or NodeCache(kube)).recent()
+    inventory, ca_secret, config_map = await _read_inventory(kube, desired, node_list)
     status = cluster_status(resource)
     status_identity = parse.status_identity(status)
     has_volume = any(pvc.is_own(desired.uid) and not pvc.quarantined for pvc in inventory.pvcs)
@@ -253,7 +263,7 @@ async def _with_outdated_key_secrets(
 
 
 async def _read_inventory(
-    kube: KubernetesReader, desired: Desired
+    kube: KubernetesReader, desired: Desired, node_list: NodeList | None
 ) -> tuple[Inventory, dict[str, bytes], Object | None]:
     """Return the cluster's objects, the data of its CA Secret and its identity ConfigMap."""
     namespace = desired.namespace
@@ -266,7 +276,6 @@ async def _read_inventory(
             listed = {kind: start(kube.find(kind, namespace, selector)) for kind in kinds}
             identity = start(kube.get("ConfigMap", namespace, f"{desired.name}-identity"))
             root_secret = start(_read_root_secret(kube, desired))
-            nodes = start(_read_nodes(kube, desired.spec.scheduling.zone_key))
             templates = start(kube.get("ConfigMap", namespace, f"{desired.name}-template"))
             client_tls = start(_read_client_tls(kube, desired))
     except ExceptionGroup as errors:  # the first error is enough to report
@@ -291,22 +300,25 @@ async def _read_inventory(
     if ca_config_map is not None:
         objects[f"ConfigMap/{ca_config_map['metadata']['name']}"] = ca_config_map
     pods = await _diagnose_members(kube, own("Pod"))
+    predecessor_pods = tuple(
+        pod
+        for item in found["Pod"]
+        if parse.belongs_to_predecessor(item, desired) and (pod := parse.pod(item))
+    )
+    nodes = NodeReader(kube, node_list)
+    await nodes.read(pod.node for pod in (*pods, *predecessor_pods))
     ready = {pod.member_id for pod in pods if pod.ready}
     pvcs = found["PersistentVolumeClaim"]
     # The node of a volume matters only while its member is not ready.
     volume_nodes = {
-        member_id(item): await _read_volume_nodes(kube, item)
+        member_id(item): await nodes.read_pinned(item)
         for item in pvcs
         if member_id(item) not in ready
     }
     inventory = Inventory(
         pods=pods,
         pvcs=tuple(parse.pvc(item, volume_nodes.get(member_id(item))) for item in pvcs),
-        predecessor_pods=tuple(
-            pod
-            for item in found["Pod"]
-            if parse.belongs_to_predecessor(item, desired) and (pod := parse.pod(item))
-        ),
+        predecessor_pods=predecessor_pods,
         objects=objects,
         certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
         client_certificates=parse.client_certificates(desired, secrets),
@@ -315,7 +327,8 @@ async def _read_inventory(
         server_secret_error=server_secret_error,
         lacks_service_name=lacks_service_name,
         root_secret=parse.root_secret(desired, root_secret.result(), found["Secret"]),
-        nodes=nodes.result(),
+        nodes=nodes.nodes,
+        node_list=node_list,
         templates=parse_template_history(templates.result(), desired),
     )
     return inventory, ca_secret, if_own(identity.result(), desired.name)
@@ -361,29 +374,6 @@ async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> _ClientT
             return _ClientTls(error=error)
         return _ClientTls(lacks_service_name=not pki.covers(pair.certificate, desired.service_host))
     return _ClientTls()
-
-
-async def _read_nodes(kube: KubernetesReader, zone_key: str) -> tuple[Node, ...] | None:
-    """Return the nodes, or None if RBAC denies access, as in a namespace-scoped installation."""
-    try:
-        items = await kube.find("Node", "")
-    except Refused:
-        return None
-    return tuple(parse.node(item, zone_key) for item in items)
-
-
-async def _read_volume_nodes(kube: KubernetesReader, pvc: Object) -> tuple[str, ...] | None:
-    """Return the hostnames to which a PVC's volume is pinned.
-
-    Returns None for a volume that is not pinned, such as network storage, and when RBAC denies
-    access to PersistentVolumes.
-    """
-    name = pvc.get("spec", {}).get("volumeName", "")
-    try:
-        volume = await kube.get("PersistentVolume", "", name) if name else None
-    except Refused:
-        return None
-    return parse.volume_nodes(volume or {})
 
 
 async def _query_members(

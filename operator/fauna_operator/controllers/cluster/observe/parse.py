@@ -15,7 +15,6 @@ from fauna_operator.model import (
     ClusterIdentity,
     Desired,
     MemberResponse,
-    Node,
     Pod,
     Pvc,
     Watermark,
@@ -28,6 +27,7 @@ from fauna_operator.model.api.units import epoch
 from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateUser
 from fauna_operator.model.conditions import find_condition, is_ready, stored_conditions
 from fauna_operator.model.enums import ConditionType
+from fauna_operator.model.nodes import HOSTNAME_LABEL
 from fauna_operator.model.objects import (
     Object,
     container_spec,
@@ -42,8 +42,6 @@ from fauna_operator.model.root_secrets import RootSecret, RootSecretState, store
 from fauna_operator.render import decode_identity
 from fauna_operator.render.ownership import is_part_of, member_id
 
-HOSTNAME_LABEL = "kubernetes.io/hostname"
-OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 # A pod turns NotReady within seconds of a container exit. A later change of its Ready condition
 # therefore means that the container recovered in between.
 RECOVERED_S = 60.0
@@ -222,20 +220,6 @@ def volume_nodes(volume: Object) -> tuple[str, ...] | None:
         for term in affinity.get("nodeSelectorTerms") or ()
     ]
     return tuple(name for term in terms for name in term) if terms and all(terms) else None
-
-
-def node(item: Object, zone_key: str) -> Node:
-    """Parse a node, taking its zone from the label `zone_key`."""
-    labels = item["metadata"].get("labels", {})
-    taints = item.get("spec", {}).get("taints") or ()
-    return Node(
-        item["metadata"]["name"],
-        is_ready(item),
-        hostname=labels.get(HOSTNAME_LABEL, ""),
-        zone=labels.get(zone_key, ""),
-        out_of_service=any(taint.get("key") == OUT_OF_SERVICE_TAINT for taint in taints),
-        cordoned=bool(item.get("spec", {}).get("unschedulable")),
-    )
 
 
 def watermarks(

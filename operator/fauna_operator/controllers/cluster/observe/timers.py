@@ -49,13 +49,14 @@ class Timers:
         self._observed_at = now_s
         self._track_leader(observed, now_s)
         inventory = observed.inventory
+        nodes = inventory.nodes or ()
         node_gone = {
             pvc.member_id
             for pvc in inventory.pvcs
-            if inventory.nodes and pvc.is_pinned_outside(inventory.nodes)
+            if inventory.knows_nodes and pvc.is_pinned_outside(nodes)
         }
         used = {pod.node for pod in (*inventory.pods, *inventory.predecessor_pods) if pod.node}
-        missing = used - {node.name for node in inventory.nodes} if inventory.nodes else set()
+        missing = used - {node.name for node in nodes} if inventory.knows_nodes else set()
         ready = {pod.uid for pod in inventory.pods if pod.ready and not pod.deleting}
         unready = {pod.uid for pod in inventory.pods} - ready
         return msgspec.structs.replace(

@@ -45,6 +45,7 @@ class Rule(msgspec.Struct, frozen=True):
     operation_type: OperationType | None = None  # None if its actions start no operation
     progress_reason: Reason | None = None  # of Reconciling; None for routine maintenance
     polls: bool = True  # while it blocks the plan, reconcile again soon instead of idling
+    uses_node_list: bool = False  # its actions depend on nodes other than the cluster's own
 
     def to_plan(self, actions: tuple[Action, ...], blocked: tuple[Blocked, ...]) -> Plan:
         """Return a plan attributed to this rule."""
@@ -55,6 +56,7 @@ class Rule(msgspec.Struct, frozen=True):
             operation_type=self.operation_type,
             progress_reason=self.progress_reason,
             waiting=self.polls and any(blocker.final for blocker in blocked),
+            uses_node_list=self.uses_node_list and bool(actions),
         )
 
 
@@ -140,6 +142,7 @@ RULES = (
         membership.remove_lost_learner,
         OperationType.REPLACE_MEMBER,
         Reason.REPLACING,
+        uses_node_list=True,
     ),
     Rule(
         "remove_unwanted_learner",
@@ -153,6 +156,7 @@ RULES = (
         membership.replace_lost_voter,
         OperationType.REPLACE_MEMBER,
         Reason.REPLACING,
+        uses_node_list=True,
     ),
     Rule(
         "remove_surplus_learner",

@@ -40,7 +40,7 @@ def fence(view: View, request: RestoreRequest, *, except_member: int = 0) -> Out
     unreachable = [pod for pod in unfenced if not view.node_is_ready(pod)]
     if alive and not unreachable:
         return Outcome(tuple(stop_pod(pod, f"FaunaRestore {request.name}") for pod in alive))
-    if unfenced and not unreachable and view.observed.inventory.nodes:
+    if unfenced and not unreachable and view.observed.inventory.knows_nodes:
         stopping = ", ".join(pod.name for pod in unfenced)
         return wait_for(view, request, f"waiting for {stopping} to terminate")
     if unfenced:

@@ -280,8 +280,8 @@ class View:
     def zone(self, member_id: int) -> str:
         """Return the zone in which a member runs, or "" if it is unknown."""
         pod = self.observed.pod(member_id)
-        nodes = self.observed.inventory.nodes or ()
-        return next((node.zone for node in nodes if pod and node.name == pod.node), "")
+        node = self.observed.node(pod.node) if pod is not None else None
+        return node.labels.get(self.desired.spec.scheduling.zone_key, "") if node else ""
 
     def node_is_gone(self, pod: Pod) -> bool:
         """Return whether the pod's node is out of service, or has been deleted for long enough."""
@@ -291,8 +291,8 @@ class View:
 
     def node_is_ready(self, pod: Pod) -> bool:
         """Return whether the pod's node is Ready; also True if unscheduled or nodes are unknown."""
-        nodes = {node.name: node.ready for node in self.observed.inventory.nodes or ()}
-        return nodes.get(pod.node, not nodes or not pod.node)
+        node = self.observed.node(pod.node)
+        return node.ready if node else not (pod.node and self.observed.inventory.knows_nodes)
 
     def has_quorum_without(self, without: int, *, voters_after: int) -> bool:
         """Return whether the healthy voters other than `without` are a quorum of `voters_after`."""
@@ -301,8 +301,8 @@ class View:
 
     def most_nodes_down(self) -> bool:
         """Return whether more than half of the nodes are NotReady, which suspends replacement."""
-        nodes = self.observed.inventory.nodes or ()
-        return bool(nodes) and 2 * sum(not node.ready for node in nodes) > len(nodes)
+        nodes = self.observed.inventory.node_list
+        return nodes is not None and 2 * nodes.not_ready > len(nodes.by_name)
 
 
 def _have_same_pods(desired: Desired, one: Spec, other: Spec) -> bool:

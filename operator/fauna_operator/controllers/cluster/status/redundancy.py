@@ -52,7 +52,7 @@ def degraded(
     if config is None:
         return state or ("Unknown", Reason.NO_LEADER, "the Raft configuration is unknown")
     state = state or _redundancy(desired, observed, config, work)
-    findings = [_quorum_risk(observed, config), _topology(observed, config)]
+    findings = [_quorum_risk(observed, config), _topology(desired, observed, config)]
     if drain := _blocked_drain(desired, observed, config):  # it leaves the status unchanged
         return combined((state[0], *drain), state[1:], *findings)
     return combined(state, *findings)
@@ -99,7 +99,7 @@ def _redundancy(
     if shortage and members_refusing_snapshots(observed):  # waiting would not restore redundancy
         return "True", *shortage
     otherwise: ConditionState = "False", Reason.FULL_REDUNDANCY, ""
-    topology = _topology(observed, config)
+    topology = _topology(desired, observed, config)
     if shortfall:
         if work is None:
             return "True", *shortfall
@@ -179,17 +179,19 @@ def _quorum_risk(observed: Observed, config: Configuration) -> Finding | None:
     return Reason.FAULT_TOLERANCE_ZERO, f"{healthy}, so one more failure stops the cluster"
 
 
-def _topology(observed: Observed, config: Configuration) -> Finding | None:
+def _topology(desired: Desired, observed: Observed, config: Configuration) -> Finding | None:
     """Return None if voters run on distinct nodes and, of several zones, none has a majority."""
     nodes = observed.inventory.nodes
-    if nodes is None:
+    node_list = observed.inventory.node_list
+    if nodes is None or node_list is None:
         return Reason.TOPOLOGY_UNKNOWN, "the operator cannot list the nodes"
-    zones = {node.name: node.zone for node in nodes}
+    zone_key = desired.spec.scheduling.zone_key
+    zones = {node.name: node.labels.get(zone_key, "") for node in nodes}
     pods = [pod for peer in config.voters if (pod := observed.pod(peer.id)) and pod.node]
     shared = [node for node, count in Counter(pod.node for pod in pods).items() if count > 1]
     if shared:
         return Reason.NODE_SHARED, f"several voters run on {', '.join(sorted(shared))}"
-    if len({zone for zone in zones.values() if zone}) > 1 and len(config.voters) > 1:
+    if zone_key in node_list.varied_labels and len(config.voters) > 1:
         for zone, count in Counter(zones.get(pod.node, "") for pod in pods).items():
             if zone and count >= quorum(len(config.voters)):
                 return Reason.ZONE_HOLDS_MAJORITY, f"a majority of the voters runs in zone {zone}"

@@ -278,8 +278,9 @@ def _is_on_fenced_node(view: View, pvc: Pvc) -> bool:
 
     Kubernetes deletes the pods of such a node, and their successors are never scheduled.
     """
-    nodes = view.observed.inventory.nodes or ()
-    return bool(nodes) and pvc.is_pinned_outside(node for node in nodes if not node.out_of_service)
+    inventory = view.observed.inventory
+    in_service = (node for node in inventory.nodes or () if not node.out_of_service)
+    return inventory.knows_nodes and pvc.is_pinned_outside(in_service)
 
 
 def candidates(view: View) -> list[MemberResponse]:

@@ -101,8 +101,10 @@ def test_node_readiness_hostname_zone_and_taint_are_parsed() -> None:
             "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]},
         }
     )
+    env.objects["Pod", f"{NAME}-1"]["spec"]["nodeName"] = "n1"
 
-    expected = Node("n1", ready=False, hostname="h1", zone="a", out_of_service=True)
+    labels = env.objects["Node", "n1"]["metadata"]["labels"]
+    expected = Node("n1", ready=False, hostname="h1", labels=labels, out_of_service=True)
     assert (expected,) == observe_once(env).inventory.nodes
 
 

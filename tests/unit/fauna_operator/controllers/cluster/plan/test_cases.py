@@ -45,6 +45,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.api.stores import BackupStore, S3Store
 from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
+from fauna_operator.model.nodes import NodeList
 from fauna_operator.model.observed import PromotionRecord, StandbyRecord
 from fauna_operator.model.references import Referents
 from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
@@ -172,6 +173,7 @@ def _inventory(
     role = case.get("archiver", {}).get("role", "backup")
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
     expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
+    nodes = tuple(_node(n, given) for n, given in enumerate(case.get("nodes", [True])))
     return Inventory(
         pods=pods,
         pvcs=tuple(_pvc(given, case, identity) for given in case.get("pvcs", [])),
@@ -193,7 +195,8 @@ def _inventory(
         if objects_exist and case.get("root_secret", True)
         else RootSecretState(),
         server_secret_error=case.get("server_secret_error", ""),
-        nodes=tuple(_node(n, given) for n, given in enumerate(case.get("nodes", [True]))),
+        nodes=nodes,
+        node_list=NodeList.of(nodes),
         templates=_templates(case, desired),
     )
 
@@ -234,7 +237,10 @@ def _certificate_users(case: dict[str, Any], pods: tuple[Pod, ...]) -> tuple[Cer
 
 def _node(number: int, given: Any) -> Node:
     overrides = given if isinstance(given, dict) else {"ready": given}
-    return msgspec.convert({"name": str(number), "ready": True, **overrides}, Node)
+    zone = {"topology.kubernetes.io/zone": overrides["zone"]} if "zone" in overrides else {}
+    labels = zone | overrides.get("labels", {})
+    base = {"name": str(number), "ready": True}
+    return msgspec.convert({**base, **overrides, "labels": labels}, Node)
 
 
 def _templates(case: dict[str, Any], desired: Desired) -> TemplateHistory:

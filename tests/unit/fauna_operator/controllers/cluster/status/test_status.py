@@ -33,6 +33,7 @@ from fauna_operator.model import (
     TransferLeadership,
 )
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.nodes import NodeList
 
 NOW = 1_800_000_000.0
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -360,8 +361,13 @@ def status_on_nodes(*nodes: str, zones: dict[str, str], **scheduling: str) -> di
         Pod(n, f"orders-{n}", f"p{n}", "1", ready=True, node=node)
         for n, node in enumerate(nodes, start=1)
     )
-    known = tuple(Node(name, ready=True, zone=zone) for name, zone in zones.items())
-    observation = observed(inventory=Inventory(pods=pods, ca=CA, nodes=known))
+    known = tuple(
+        Node(name, ready=True, labels={"topology.kubernetes.io/zone": zone})
+        for name, zone in zones.items()
+    )
+    observation = observed(
+        inventory=Inventory(pods=pods, ca=CA, nodes=known, node_list=NodeList.of(known))
+    )
     return status_for(observation, spec={"scheduling": scheduling})
 
 
