@@ -11,6 +11,7 @@ import asyncio
 import re
 import secrets
 import time
+from collections.abc import Iterable
 from typing import NamedTuple
 
 import msgspec
@@ -269,19 +270,18 @@ async def _read_inventory(
     namespace = desired.namespace
     selector = {names.CLUSTER: desired.name}
     applied_kinds = ("Service", "PodDisruptionBudget", "NetworkPolicy")
-    kinds = ("Pod", "PersistentVolumeClaim", "Secret", *applied_kinds)
+    kinds = ("Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", *applied_kinds)
     try:
         async with asyncio.TaskGroup() as group:
             start = group.create_task
             listed = {kind: start(kube.find(kind, namespace, selector)) for kind in kinds}
-            identity = start(kube.get("ConfigMap", namespace, f"{desired.name}-identity"))
-            root_secret = start(_read_root_secret(kube, desired))
-            templates = start(kube.get("ConfigMap", namespace, f"{desired.name}-template"))
             client_tls = start(_read_client_tls(kube, desired))
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
+    root_secret = await _read_root_secret(kube, desired, listed["Secret"].result())
 
     found = {k: [i for i in listed[k].result() if is_part_of(i, desired)] for k in kinds}
+    config_maps = {item["metadata"]["name"]: item for item in found["ConfigMap"]}
 
     def own(kind: str) -> list[Object]:
         return [item for item in found[kind] if not parse.belongs_to_predecessor(item, desired)]
@@ -296,8 +296,9 @@ async def _read_inventory(
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
     objects |= {f"Secret/{i['metadata']['name']}": {"metadata": i["metadata"]} for i in owned}
-    ca_config_map, server_secret_error, lacks_service_name = client_tls.result()
-    if ca_config_map is not None:
+    server_secret_error, lacks_service_name = client_tls.result()
+    ca_config_map = config_maps.get(names.ca(desired.name))
+    if ca_config_map is not None and desired.spec.tls.mode == "SelfSigned":
         objects[f"ConfigMap/{ca_config_map['metadata']['name']}"] = ca_config_map
     pods = await _diagnose_members(kube, own("Pod"))
     predecessor_pods = tuple(
@@ -326,17 +327,22 @@ async def _read_inventory(
         ca=pki.authorities(ca_secret, versions.get(names.ca(desired.name), "")),
         server_secret_error=server_secret_error,
         lacks_service_name=lacks_service_name,
-        root_secret=parse.root_secret(desired, root_secret.result(), found["Secret"]),
+        root_secret=parse.root_secret(desired, root_secret, found["Secret"]),
         nodes=nodes.nodes,
         node_list=node_list,
-        templates=parse_template_history(templates.result(), desired),
+        templates=parse_template_history(config_maps.get(f"{desired.name}-template"), desired),
     )
-    return inventory, ca_secret, if_own(identity.result(), desired.name)
+    return inventory, ca_secret, config_maps.get(f"{desired.name}-identity")
 
 
-async def _read_root_secret(kube: KubernetesReader, desired: Desired) -> Object | None:
+async def _read_root_secret(
+    kube: KubernetesReader, desired: Desired, listed: Iterable[Object]
+) -> Object | None:
     """Return the root Secret, if the spec names it or the operator has generated it."""
-    secret = await kube.get("Secret", desired.namespace, desired.root_secret)
+    secret = next(
+        (item for item in listed if item["metadata"]["name"] == desired.root_secret), None
+    )
+    secret = secret or await kube.get("Secret", desired.namespace, desired.root_secret)
     return secret if desired.spec.auth.root_secret.name else if_own(secret, desired.name)
 
 
@@ -351,29 +357,24 @@ async def _diagnose_members(kube: KubernetesReader, items: list[Object]) -> tupl
 
 
 class _ClientTls(NamedTuple):
-    """The CA ConfigMap in mode SelfSigned, and the faults of the user's Secret in mode Secret."""
+    """The faults of the user's Secret in mode Secret."""
 
-    ca_config_map: Object | None = None
     error: str = ""
     lacks_service_name: bool = False
 
 
 async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> _ClientTls:
-    """Read the object that `spec.tls.mode` depends on."""
-    namespace = desired.namespace
+    """Read the Secret that `spec.tls` names, if its mode has one."""
     tls = desired.spec.tls
-    if tls.mode == "SelfSigned":
-        config_map = await kube.get("ConfigMap", namespace, names.ca(desired.name))
-        return _ClientTls(if_own(config_map, desired.name))
-    if tls.mode == "Secret":
-        secret = await kube.get("Secret", namespace, tls.secret_name)
-        pair = parse.key_pair(secret_data(secret or {}))
-        if secret is None or pair is None:
-            return _ClientTls(error="lacks tls.crt or tls.key" if secret else "does not exist")
-        if error := pki.key_pair_error(pair, time.time()):
-            return _ClientTls(error=error)
-        return _ClientTls(lacks_service_name=not pki.covers(pair.certificate, desired.service_host))
-    return _ClientTls()
+    if tls.mode != "Secret":
+        return _ClientTls()
+    secret = await kube.get("Secret", desired.namespace, tls.secret_name)
+    pair = parse.key_pair(secret_data(secret or {}))
+    if secret is None or pair is None:
+        return _ClientTls(error="lacks tls.crt or tls.key" if secret else "does not exist")
+    if error := pki.key_pair_error(pair, time.time()):
+        return _ClientTls(error=error)
+    return _ClientTls(lacks_service_name=not pki.covers(pair.certificate, desired.service_host))
 
 
 async def _query_members(
