@@ -12,7 +12,7 @@ from an earlier version.
 """
 
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable
 
 from fauna_operator.model.objects import Object
@@ -32,7 +32,7 @@ class ChangeTracker:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._known: dict[ObjectRef, tuple[str, Key]] = {}
-        self._counts: Counter[Key] = Counter()
+        self._counts: dict[Key, Counter[str]] = defaultdict(Counter)  # by cluster, then by kind
         self._kind_counts: Counter[tuple[str, str]] = Counter()  # by kind and namespace
         self._listed_at_s: dict[tuple[str, str], float] = {}  # by kind and namespace
         # The outlines of deleted FaunaDatabases of shared clusters. Their reconcilers remove them.
@@ -52,9 +52,9 @@ class ChangeTracker:
         else:
             del self._known[ref]
         self._kind_counts[ref[:2]] += 1
-        self._counts[cluster] += 1
+        self._counts[cluster][ref[0]] += 1
         if before is not None and before[1] != cluster:
-            self._counts[before[1]] += 1
+            self._counts[before[1]][ref[0]] += 1
         return True
 
     def record_own_write(self, ref: ObjectRef, before: str, after: str) -> None:
@@ -85,20 +85,30 @@ class ChangeTracker:
     def invalidate(self, namespace: str) -> list[Key]:
         """Count a change for every known FaunaCluster of a namespace, and return those clusters."""
         clusters = [ref[1:] for ref in self._known if ref[:2] == ("FaunaCluster", namespace)]
-        self._counts.update(clusters)
+        for cluster in clusters:
+            self._counts[cluster]["FaunaCluster"] += 1
         return clusters
 
     def known_objects(self, cluster: Key) -> list[ObjectRef]:
         """Return the recorded objects of a cluster."""
         return [ref for ref, (_, owner) in self._known.items() if owner == cluster]
 
-    def count(self, cluster: Key) -> int | None:
-        """Return the cluster's change count, or None if a list is too old to rule out changes."""
-        return self._counts[cluster] if self._is_current() else None
+    def count(self, cluster: Key, kinds: Collection[str] | None = None) -> int | None:
+        """Return the cluster's change count, or None if a list is too old to rule out changes.
+
+        With `kinds`, only the changes to objects of these kinds count.
+        """
+        counts = self._counts.get(cluster, Counter())
+        total = sum(count for kind, count in counts.items() if kinds is None or kind in kinds)
+        return total if self._is_current() else None
 
     def kind_count(self, kind: str, namespace: str) -> int | None:
         """Like `count`, for the objects of a kind in a namespace. Own writes count too."""
         return self._kind_counts[kind, namespace] if self._is_current() else None
+
+    def version(self, ref: ObjectRef) -> str:
+        """Return the last recorded version of an object, or "" if it is not known."""
+        return self._known.get(ref, ("",))[0]
 
     def is_known(self, ref: ObjectRef) -> bool:
         """Return whether an object exists and its changes are reported."""

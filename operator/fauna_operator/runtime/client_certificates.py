@@ -1,12 +1,14 @@
 """The issuing of a cluster's client certificates."""
 
 from base64 import b64encode
+from collections.abc import Mapping
 
 from fauna_operator import pki
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Stale
-from fauna_operator.model import Desired, names
+from fauna_operator.model import Certificate, Desired, names
 from fauna_operator.model.actions import IssueClientCertificate
+from fauna_operator.model.certificates import CLIENT_ROLES
 from fauna_operator.model.objects import secret_data
 from fauna_operator.render.ownership import belongs_to_cluster
 from fauna_operator.runtime.writer import ResourceWriter
@@ -41,3 +43,18 @@ async def issue_certificate(
         "data": {key: b64encode(value).decode() for key, value in files.items()},
     }
     await writer.apply(manifest)
+
+
+def client_certificates(
+    desired: Desired, secrets: Mapping[str, Mapping[str, bytes]]
+) -> dict[str, Certificate]:
+    """Return the client certificates by role, given the data of Secrets by name."""
+    return {
+        role: found
+        for role in CLIENT_ROLES
+        if (
+            found := pki.stored_certificate(
+                secrets.get(names.client_secret(desired.name, role), {})
+            )
+        )
+    }

@@ -11,13 +11,13 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import is_exclusive
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.errors import Refused, Unreachable
-from fauna_operator.model import Certificate, Desired, names
+from fauna_operator.model import Desired, names
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
-from fauna_operator.model.certificates import CLIENT_ROLES
 from fauna_operator.model.objects import Object, secret_data
-from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
+from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_managed, is_owned_by
+from fauna_operator.runtime.client_certificates import client_certificates
 
 
 async def observe(
@@ -31,8 +31,9 @@ async def observe(
     namespace = desired.namespace
     try:
         async with asyncio.TaskGroup() as group:
-            ca = group.create_task(kube.get("Secret", namespace, names.ca(desired.name)))
-            certificates = group.create_task(_read_certificates(kube, desired))
+            listed = group.create_task(
+                kube.find("Secret", namespace, {names.CLUSTER: desired.name})
+            )
             replayer = group.create_task(
                 kube.get("Deployment", namespace, names.replayer(desired.name))
             )
@@ -44,13 +45,18 @@ async def observe(
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
     deployment = _if_owned(archiver.result(), desired)
+    secrets = {
+        item["metadata"]["name"]: secret_data(item)
+        for item in listed.result()
+        if belongs_to_cluster(item, desired.name)
+    }
     items = [item for item in backups.result() if item["spec"]["clusterRef"]["name"] == source.name]
     observed = Observation(
         source=source,
         desired=desired,
         status=cluster_status(resource),
-        ca=pki.authorities(secret_data(if_own(ca.result(), desired.name) or {})),
-        certificates=certificates.result(),
+        ca=pki.authorities(secrets.get(names.ca(desired.name), {})),
+        certificates=client_certificates(desired, secrets),
         replayer=if_own(replayer.result(), desired.name),
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
@@ -76,15 +82,6 @@ async def observe(
         why = f"the operator has no status from Deployment {desired.name}-archive: {error}"
         return msgspec.structs.replace(observed, no_report=why)
     return msgspec.structs.replace(observed, report=report)
-
-
-async def _read_certificates(kube: KubernetesReader, desired: Desired) -> dict[str, Certificate]:
-    certificates = {}
-    for role in CLIENT_ROLES:
-        item = await kube.get("Secret", desired.namespace, names.client_secret(desired.name, role))
-        if found := pki.stored_certificate(secret_data(if_own(item, desired.name) or {})):
-            certificates[role] = found
-    return certificates
 
 
 async def _is_store_exclusive(

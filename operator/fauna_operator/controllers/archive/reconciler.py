@@ -26,7 +26,7 @@ from fauna_operator.model.actions import Event, Expire, IssueClientCertificate, 
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.backups import ArchiverReport, SourceCluster
-from fauna_operator.model.certificates import REPLAY
+from fauna_operator.model.certificates import CLIENT_ROLES, REPLAY
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason
 from fauna_operator.model.objects import Key, Object
@@ -48,6 +48,15 @@ SETTLING_POLL_S = 2.0  # during that time, if the condition is not true
 REPORT_AGE_S_MAX = 2.5 * POLL_S  # a report stands in for two that the archiver does not send
 ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
 NOT_TRUE: tuple[ConditionStatus, ...] = ("False", "Unknown")
+
+
+class Idle(msgspec.Struct, frozen=True):
+    """A reconcile that had nothing to do. It is never the basis of a write."""
+
+    count: int  # of the changes to all the cluster's objects
+    versions: object  # the result of `_versions` before the objects were read
+    expires_at: float  # Unix time
+    without_backups: Observation | None  # None if the cluster has a store or any backup
 
 
 class ArchiveReconciler(Reconciler):
@@ -76,16 +85,18 @@ class ArchiveReconciler(Reconciler):
         self._metrics = metrics
         self._expiry = BackupExpiry(self._kube)
         self._written_at = 0.0  # Unix time of the last status write
-        # The change count and the time of the last reconcile, if that one had nothing to do.
-        self._idle: tuple[int, float] | None = None
+        self._idle: Idle | None = None
 
     async def reconcile(self) -> float | None:
         """Observe, act and write the status, and return the seconds until the next reconcile.
 
-        Returns None if the cluster is gone. An idle cluster that has not changed is not read.
+        Returns None if the cluster is gone. An idle cluster that has not changed is not read. If
+        it has no backups and only the FaunaCluster has changed, nothing else is read.
         """
         count = self._changes.count(self._key) if self._changes else None
-        if self._idle and count == self._idle[0] and self._clock() < self._idle[1] + CACHE_TTL_S:
+        versions = self._versions()
+        idle = self._idle if self._idle and self._clock() < self._idle.expires_at else None
+        if idle and count == idle.count:
             return IDLE_S
         self._idle = None
         resource = await self._read_cluster()
@@ -96,12 +107,27 @@ class ArchiveReconciler(Reconciler):
         source = parse_cluster(resource, self._policy.member_image, referents)
         if source is None:  # it is being deleted
             return IDLE_S
+        if (
+            idle
+            and count is not None
+            and versions == idle.versions
+            and _stays_idle(idle, desired, source, cluster_status(resource), self._clock())
+        ):
+            self._idle = msgspec.structs.replace(idle, count=count)
+            return IDLE_S
         observed = await observe(
             self._kube, partial(self._recent_report, source), desired, resource, source
         )
+        delay_s, is_idle = await self._act(self._writer_for(resource), observed)
+        if count is not None and is_idle:
+            kept = None if observed.uses_backups else observed
+            self._idle = Idle(count, versions, self._clock() + CACHE_TTL_S, kept)
+        return delay_s
+
+    async def _act(self, writer: ResourceWriter, observed: Observation) -> tuple[float, bool]:
+        """Act and write the status. Return the requeue delay, and whether the cluster is idle."""
         now = self._clock()
         actions = plan(observed, now)
-        writer = self._writer_for(resource)
         expiry_error = await self._expiry.reconcile(writer, observed, now)
         observed = msgspec.structs.replace(observed, expiry_error=expiry_error)
         perform = partial(self._perform, writer, observed, now)
@@ -117,16 +143,26 @@ class ArchiveReconciler(Reconciler):
             observed = _with_refusals(observed, actions, self._refusals.current(now))
             attempted = any(isinstance(action, Create) for action in actions)
             status = updated_status(observed, now, attempted=attempted)
-            await self._write_status(writer, desired, status, now)
+            await self._write_status(writer, observed.desired, status, now)
         if observed.needs_archiver and not observed.members_stopped:
             is_awaited = any(_is_settling(writer.status, each, now) for each in NOT_TRUE)
-            return SETTLING_POLL_S if is_awaited else POLL_S
+            return SETTLING_POLL_S if is_awaited else POLL_S, False
         if observed.needs_replayer:
-            return POLL_S
+            return POLL_S, False
         expires_backups = observed.source.storage is not None and not observed.members_stopped
-        if count is not None and not actions and writer.status == status and not expires_backups:
-            self._idle = count, now
-        return POLL_S if observed.certificate_problem else IDLE_S
+        is_idle = not actions and writer.status == status and not expires_backups
+        return POLL_S if observed.certificate_problem else IDLE_S, is_idle
+
+    def _versions(self) -> object:
+        """Return a value that changes with the objects that `observe` reads.
+
+        The cluster's pods stand in for its Deployments, which are not watched.
+        """
+        if (changes := self._changes) is None:
+            return None
+        certificates = (names.client_secret(self._name, role) for role in CLIENT_ROLES)
+        secrets = (("Secret", self._namespace, n) for n in (names.ca(self._name), *certificates))
+        return changes.count(self._key, ("FaunaBackup", "Pod")), *map(changes.version, secrets)
 
     async def _recent_report(self, source: SourceCluster, ip: str) -> ArchiverReport:
         """Query an archiver whose pod is running. If it is silent, its recent report counts."""
@@ -193,6 +229,19 @@ class ArchiveReconciler(Reconciler):
             self._metrics.record_resource(writer.resource)
         for event in events_for_transition(before, status):
             await writer.emit(event, names.labels(desired), now)
+
+
+def _stays_idle(
+    idle: Idle, desired: Desired, source: SourceCluster, status: ClusterStatus, now: float
+) -> bool:
+    """Return whether a changed FaunaCluster needs no write, given the objects observed earlier."""
+    earlier = idle.without_backups
+    if earlier is None or earlier.desired.uid != desired.uid:
+        return False
+    observed = msgspec.structs.replace(earlier, desired=desired, source=source, status=status)
+    if observed.uses_backups or observed.needs_replayer:
+        return False
+    return not plan(observed, now) and updated_status(observed, now) == status
 
 
 def _target(action: Action) -> str:

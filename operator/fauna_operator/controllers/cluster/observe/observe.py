@@ -43,6 +43,7 @@ from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of, member_id
+from fauna_operator.runtime.client_certificates import client_certificates
 from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.role_changes import read_role_changes
 
@@ -322,7 +323,7 @@ async def _read_inventory(
         predecessor_pods=predecessor_pods,
         objects=objects,
         certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
-        client_certificates=parse.client_certificates(desired, secrets),
+        client_certificates=client_certificates(desired, secrets),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
         ca=pki.authorities(ca_secret, versions.get(names.ca(desired.name), "")),
         server_secret_error=server_secret_error,

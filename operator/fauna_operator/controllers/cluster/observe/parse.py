@@ -288,21 +288,6 @@ def certificates(
     return result
 
 
-def client_certificates(
-    desired: Desired, secrets: Mapping[str, Mapping[str, bytes]]
-) -> dict[str, Certificate]:
-    """Return the client certificates by role, given the data of Secrets by name."""
-    return {
-        role: found
-        for role in CLIENT_ROLES
-        if (
-            found := pki.stored_certificate(
-                secrets.get(names.client_secret(desired.name, role), {})
-            )
-        )
-    }
-
-
 def certificate_users(desired: Desired, pods: Sequence[Object]) -> tuple[CertificateUser, ...]:
     """Return the running pods that mount a member's certificate or a client certificate."""
     users = []
