@@ -115,14 +115,20 @@ async def _unbound_pvc(kube: KubernetesReader, pod: Object) -> Problem | None:
                 e for e in await _events(kube, pod) if e["reason"] == PodReason.FAILED_BINDING
             ]
         elif pvc.get("status", {}).get("phase") == "Pending":
-            # The WaitFor… events only say that the pod has no node, which has a cause of its own.
-            events = [e for e in await _events(kube, pvc) if not e["reason"].startswith("WaitFor")]
+            events = await provisioner_events(kube, metadata["namespace"], pvc["metadata"]["uid"])
         else:
             continue
         if event := _latest(e for e in events if e.get("type") == "Warning") or _latest(events):
             detail = f"of PVC {name} ({event.get('note', '')})"
             return Problem(metadata["name"], ExternalReason(event["reason"]), detail)
     return None
+
+
+async def provisioner_events(kube: KubernetesReader, namespace: str, uid: str) -> list[Object]:
+    """Return the Events that may explain why the PVC with this UID has no volume."""
+    events = await _events_of(kube, namespace, uid)
+    # The WaitFor… events only say that the pod has no node, which has a cause of its own.
+    return [event for event in events if not event["reason"].startswith("WaitFor")]
 
 
 def _pending_step(pod: Object) -> str:
@@ -137,8 +143,12 @@ def _pending_step(pod: Object) -> str:
 
 async def _events(kube: KubernetesReader, item: Object) -> Sequence[Object]:
     """Return an object's Events, except the scheduler's, which the pod's status supersedes."""
+    return await _events_of(kube, item["metadata"]["namespace"], item["metadata"]["uid"])
+
+
+async def _events_of(kube: KubernetesReader, namespace: str, uid: str) -> Sequence[Object]:
     try:
-        events = await kube.find_events(item["metadata"]["namespace"], item["metadata"]["uid"])
+        events = await kube.find_events(namespace, uid)
     except Refused:  # a diagnosis must never stop a reconcile
         return ()
     return [event for event in events if event.get("reason", "") not in ("", "FailedScheduling")]

@@ -363,6 +363,7 @@ class Blocked(msgspec.Struct, frozen=True):
     message: str
     final: bool = False  # ends planning: no later rule runs
     consent: Consent | None = None  # the offer whose code in `spec.confirm` lets the rule proceed
+    awaits_scheduler: bool = False  # it lasts until a pod gets a node, which a watch reports
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.message}"
@@ -392,6 +393,11 @@ class Plan(msgspec.Struct, frozen=True):
     staging: Staging = Staging()
     # The refused work that is still needed. Each entry is a sequence that is retried in order.
     retries: tuple[tuple[Action, ...], ...] = ()
+
+    @property
+    def awaits_scheduler(self) -> bool:
+        """Whether nothing can be done until an unschedulable pod gets a node."""
+        return any(blocker.final and blocker.awaits_scheduler for blocker in self.blocked)
 
     def __str__(self) -> str:
         lines = [f"{self.rule}: {action}" for action in self.actions]

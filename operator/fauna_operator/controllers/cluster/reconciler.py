@@ -1,9 +1,9 @@
 """The reconcile loop of one FaunaCluster: observe, plan, write the status, then act.
 
 A reconcile that performed an action is followed by another immediately. One that waits for a member
-is requeued after `WAITING_S`, and an idle one after `IDLE_S`. An error is reported in the
-conditions by the next reconcile. A refused write is retried after the work that is independent of
-it; see `plan/independence.py`.
+is requeued after `WAITING_S`, and one that is idle or waits for the scheduler after `IDLE_S`. An
+error is reported in the conditions by the next reconcile. A refused write is retried after the work
+that is independent of it; see `plan/independence.py`.
 
 To spare the API server, a reconcile without actions caches its observation. While the
 `ChangeTracker` reports no change, later reconciles query only the members. This also applies while
@@ -27,6 +27,7 @@ import msgspec
 
 from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.archiver_api import ReadReport
+from fauna_operator.clients.diagnosis import provisioner_events
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import read_referents
 from fauna_operator.controllers.cluster.act import Actor, AdminAction
@@ -60,6 +61,7 @@ from fauna_operator.errors import (
 )
 from fauna_operator.model import (
     Action,
+    Blocked,
     CallLeader,
     Create,
     Desired,
@@ -94,6 +96,7 @@ LEADER_POLL_S = 3.0  # requeue delay for the leader polls between two idle recon
 WAITING_S = 0.5  # requeue delay while a pod is starting or a learner is catching up
 STANDBY_S = 1.0  # requeue delay while a standby waits; an idle one uses `LEADER_POLL_S`
 ROTATING_S = 2.0  # requeue delay while a CA rotation waits for a member
+DIAGNOSIS_S_MAX = 600.0  # between two searches for the Events of an unbound PVC
 # A ResourceQuota counts a deleted pod until its controller has caught up. A pod that exceeds the
 # quota is therefore retried this often, for about 9 s, before it counts as rejected.
 QUOTA_RETRIES_MAX = 5
@@ -108,10 +111,12 @@ class CachedObservation:
     """
 
     count: int
+    read_at_s: float
     expires_at_s: float
     resource: Object
     desired: Desired
     observed: Observed  # without the durations, which `Timers` fills in on each use
+    diagnosis_age_s: float = IDLE_S  # its age at the next search for Events
 
 
 class ClusterReconciler(Reconciler):
@@ -242,11 +247,9 @@ class ClusterReconciler(Reconciler):
             version = resource["metadata"]["resourceVersion"]
             current_status = cluster_status(resource)
             raw = msgspec.structs.replace(raw, resource_version=version, status=current_status)
-            ttl_s = random.uniform(0.5, 1.0) * CACHE_TTL_S  # noqa: S311 - jitter
-            if blocked or requeue_after_s < IDLE_S:
-                # The blocker may be a user's Secret, which the operator does not watch.
-                ttl_s = IDLE_S - requeue_after_s
-            self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
+            ttl_s = _cache_ttl_s(observed, blocked, requeue_after_s)
+            now_s = self._clock()
+            self._cached = CachedObservation(count, now_s, now_s + ttl_s, resource, desired, raw)
         return requeue_after_s
 
     def _with_history(self, raw: Observed) -> Observed:
@@ -377,6 +380,8 @@ class ClusterReconciler(Reconciler):
         cached = self._cached
         if cached is None or cached.count != count or self._clock() >= cached.expires_at_s:
             return None
+        if await self._has_volume_events(cached):
+            return None
         now = self._now()
         raw = await requery_members(self._members, cached.desired, cached.observed, now)
         observed = self._with_history(raw)
@@ -389,6 +394,20 @@ class ClusterReconciler(Reconciler):
         ):
             return None
         return self._requeue_after_s(cached.desired, observed, decision)
+
+    async def _has_volume_events(self, cached: CachedObservation) -> bool:
+        """Return whether an Event, which no watch reports, may explain an unschedulable pod.
+
+        The searches become rarer as the observation gets older.
+        """
+        age_s = self._clock() - cached.read_at_s
+        if age_s < cached.diagnosis_age_s:
+            return False
+        self._cached = replace(cached, diagnosis_age_s=age_s + min(3 * age_s, DIAGNOSIS_S_MAX))
+        inventory = cached.observed.inventory
+        waiting = {pod.member_id for pod in inventory.pods if pod.unschedulable}
+        unbound = (c.uid for c in inventory.pvcs if c.member_id in waiting and c.phase == "Pending")
+        return any([await provisioner_events(self._kube, self._namespace, uid) for uid in unbound])
 
     async def _update_status(
         self,
@@ -429,17 +448,21 @@ class ClusterReconciler(Reconciler):
             return delay_s
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
-        if (
-            decision.waiting
-            or unready
-            or observed.is_changing_role
-            or unconfirmed_members(observed)
-        ):
+        is_waiting = (decision.waiting or unready) and not decision.awaits_scheduler
+        if is_waiting or observed.is_changing_role or unconfirmed_members(observed):
             return WAITING_S
         delay_s = ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
         if observed.leader is not None and observed.leader.standby is not None:
             return min(delay_s, STANDBY_S if decision.blocked else LEADER_POLL_S)
         return delay_s
+
+
+def _cache_ttl_s(observed: Observed, blocked: list[Blocked], requeue_after_s: float) -> float:
+    """Return for how long an observation can be reused, unless a change is reported."""
+    is_starting = any(p.phase == "Pending" and not p.unschedulable for p in observed.inventory.pods)
+    if requeue_after_s < IDLE_S or is_starting or not all(b.awaits_scheduler for b in blocked):
+        return IDLE_S - requeue_after_s  # The cause may be a user's Secret, which is not watched.
+    return random.uniform(0.5, 1.0) * CACHE_TTL_S  # noqa: S311 - jitter
 
 
 def _same_except_watermarks(first: Object, second: Object) -> bool:

@@ -245,7 +245,7 @@ def test_own_watermark_update_does_not_invalidate_cache(
     assert 0 == read_count(env, cluster)
 
 
-def test_unschedulable_replacement_rereads_only_on_event_or_idle_interval(
+def test_unschedulable_replacement_rereads_only_on_an_event(
     env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
     env.nodes = 3
@@ -259,7 +259,7 @@ def test_unschedulable_replacement_rereads_only_on_event_or_idle_interval(
     after_event = read_count(env, cluster)
     clock.now_s += IDLE_S
 
-    assert (0, True, True) == (idle, after_event > 0, read_count(env, cluster) > 0)
+    assert (0, True, 0) == (idle, after_event > 0, read_count(env, cluster))
 
 
 def test_unschedulable_new_member_requeues_at_idle_interval(env: ReadCountingEnvironment) -> None:

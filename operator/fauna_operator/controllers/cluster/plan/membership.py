@@ -47,7 +47,8 @@ def bootstrap(view: View) -> Outcome:
     member_id = identity.bootstrap_member_id
     if member_id not in view.observed.responses:
         why = view.observed.query_errors.get(member_id, "it has no pod yet")
-        return Outcome.stop(Reason.BOOTSTRAPPING, f"waiting for member {member_id}: {why}")
+        outcome = Outcome.stop(Reason.BOOTSTRAPPING, f"waiting for member {member_id}: {why}")
+        return outcome.until_scheduled(view.observed.pod(member_id))
     return Outcome((InitializeCluster(member_id, identity.cluster_id, identity.incarnation),))
 
 
@@ -69,7 +70,7 @@ def require_leader(view: View) -> Outcome:
         Reason.NO_LEADER,
         "no member reports a committed Raft configuration"
         + (f"; unreachable members: {errors}" if errors else ""),
-    )
+    ).until_scheduled(*view.observed.inventory.pods)
 
 
 def await_pending_change(view: View) -> Outcome:
@@ -269,9 +270,13 @@ def promote_when_ready(view: View, learner: Peer, lost: Peer | None = None) -> O
     no_node = unschedulable_reason(view, learner.id)
     pod = view.observed.pod(learner.id)
     if no_node and lost is None:  # it replaces no voter, so later rules may run
-        return Outcome.note(Reason.UNSCHEDULABLE, f"member {learner.id}: {no_node}")
+        return Outcome.note(
+            Reason.UNSCHEDULABLE, f"member {learner.id}: {no_node}"
+        ).until_scheduled(pod)
     if why := no_node or (pod.unschedulable if pod is not None else ""):
-        return Outcome.stop(Reason.UNSCHEDULABLE, f"member {learner.id}: {why}")
+        return Outcome.stop(Reason.UNSCHEDULABLE, f"member {learner.id}: {why}").until_scheduled(
+            pod
+        )
     behind = (
         f"{progress.lag} entries behind"
         if progress is not None

@@ -63,6 +63,13 @@ class Outcome(msgspec.Struct, frozen=True):
         """Report a blocker and let later rules run."""
         return cls(blocked=(Blocked(reason, message),))
 
+    def until_scheduled(self, *pods: Pod | None) -> "Outcome":
+        """If all of `pods` are unschedulable, declare that the blockers await the scheduler."""
+        if not pods or not all(pod is not None and pod.unschedulable for pod in pods):
+            return self
+        blocked = (msgspec.structs.replace(each, awaits_scheduler=True) for each in self.blocked)
+        return Outcome(self.actions, tuple(blocked))
+
     def repeating(self, call: CallLeader, response: CallResponse, pause_s: float) -> "Outcome":
         """Add `call` once its last response is `pause_s` old. Until then, the later rules run."""
         return Outcome((*self.actions, call), self.blocked) if response.age_s >= pause_s else self
