@@ -59,7 +59,7 @@ TIMEOUT_S = 10.0
 # KiB. The client's default of 100 connections would cost 20 MiB without being faster.
 CALLS_MAX = 16
 NAMESPACE_CALLS_MAX = 10
-CONNECTIONS_MAX = 2 * CALLS_MAX  # leader election has its own `Kube`, with its own slots
+CONNECTIONS_MAX = 2 * CALLS_MAX  # leader election and the resync have their own slots
 CLOCK_SKEW_S_MAX = 1_800.0  # half of pki.BACKDATED
 PAGE_ITEMS_MAX = 500
 PAGE_BYTES_MAX = OBJECT_BYTES_MAX

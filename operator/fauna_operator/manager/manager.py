@@ -63,12 +63,17 @@ async def run(settings: Settings) -> None:
             Kube(client), settings.lease_namespace, settings.lease_name, settings.identity
         )
         kube = Kube(client, fence=lease.require_held)
+        # The same for the resync. While it is late, every reconcile reads from the API, so an
+        # overloaded operator would never recover.
+        lister = Kube(client)
         try:
             while True:
                 # A task of its own, because a failed task group leaves its task marked as
                 # cancelled in Python 3.11.
                 async with asyncio.TaskGroup() as group:
-                    group.create_task(_run_term(settings, kube, lease, watchdog, metrics))
+                    group.create_task(
+                        _run_term(settings, kube, lease, watchdog, metrics, lister=lister)
+                    )
         except* ShutdownRequested:
             if lease.is_held:
                 await remove_finalizers_in_terminating_namespaces(
@@ -78,11 +83,17 @@ async def run(settings: Settings) -> None:
 
 
 async def _run_term(
-    settings: Settings, kube: Kube, lease: Lease, watchdog: Watchdog, metrics: Metrics
+    settings: Settings,
+    kube: Kube,
+    lease: Lease,
+    watchdog: Watchdog,
+    metrics: Metrics,
+    *,
+    lister: Kube,
 ) -> None:
     """Wait for the Lease and lead until it is lost. No state carries over to the next term."""
     changes = ChangeTracker()
-    nodes = NodeCache(kube)
+    nodes = NodeCache(lister)
     namespaces = settings.namespaces or ("",)
     try:
         async with (
@@ -106,7 +117,9 @@ async def _run_term(
             handler = EventHandler(queue, changes)
             group.create_task(lease.hold())
             group.create_task(queue.run())
-            group.create_task(run_resync(kube, handler, namespaces, watchdog, metrics, nodes=nodes))
+            group.create_task(
+                run_resync(lister, handler, namespaces, watchdog, metrics, nodes=nodes)
+            )
             group.create_task(run_watches(handler, settings, monitor))
             group.create_task(run_watchdog(watchdog))
     except* LeaseLost as lost:
