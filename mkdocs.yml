@@ -101,6 +101,7 @@ nav:
           - how-to/size-volumes.md
           - how-to/size-memory.md
           - how-to/size-cpu.md
+          - how-to/size-operator.md
           - how-to/workload.md
           - how-to/scale.md
           - how-to/upgrade.md

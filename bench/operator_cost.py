@@ -162,7 +162,7 @@ async def measure(python: str, part: str) -> object:
 def main() -> None:
     """Run the parts, and add each result to the output."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parts = ["change", "creation", "10", "100"]
+    parts = ["change", "creation", "10", "30", "100"]
     parser.add_argument("parts", nargs="*", default=parts, help="a number is a count of clusters")
     parser.add_argument("--python", default=sys.executable)
     parser.add_argument("--output", type=Path)

@@ -3,8 +3,8 @@
     make bench NAME=sizing_report
 
 They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member`,
-`bench.scaling` and `bench.two_clusters`. A table replaces the one that has the same first heading.
-The data limits are computed by the code that enforces them.
+`bench.scaling`, `bench.two_clusters` and `bench.operator_cost`. A table replaces the one that has
+the same first heading. The data limits are computed by the code that enforces them.
 """
 
 import json
@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any
 
-from bench import scaling_report
+from bench import operator_report, scaling_report
 from bench.compare import results
 
 from faunadb.disk.space import MIB, data_limit_bytes
@@ -22,6 +22,7 @@ from faunadb.disk.space import MIB, data_limit_bytes
 RESULTS = Path(__file__).parent / "results"
 GUIDE = results.ROOT / "docs" / "how-to" / "size-volumes.md"
 CPU_GUIDE = GUIDE.with_name("size-cpu.md")
+OPERATOR_GUIDE = GUIDE.with_name("size-operator.md")
 DESIGN = results.ROOT / "docs" / "internals" / "storage-design.md"
 VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
 FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
@@ -60,6 +61,7 @@ def pages() -> dict[Path, str]:
             *map(list, scaling_report.tables(scaling_report.read())),
             list(_clusters(_read("two-clusters.json")["runs"])),
         ],
+        OPERATOR_GUIDE: operator_report.tables(),
         DESIGN: [[row for row in _measurements(sizing, large) if row[1]]],
     }
     return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}

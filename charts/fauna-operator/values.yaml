@@ -29,7 +29,7 @@ admissionPolicies:
   protectBackups: true
   exemptNamespaceController: false
 resources:
-  requests: {cpu: 50m, memory: 128Mi, ephemeral-storage: 64Mi}
+  requests: {cpu: 250m, memory: 128Mi, ephemeral-storage: 64Mi}
   limits: {memory: 256Mi}
 podDisruptionBudget: true
 networkPolicy:

@@ -93,6 +93,16 @@ def test_storage_tables_are_generated_from_the_result_files() -> None:
     assert pages == {path: path.read_text() for path in pages}
 
 
+@pytest.mark.usefixtures("report")
+def test_chart_requests_the_cpu_that_was_measured_for_ten_clusters() -> None:
+    sizing = importlib.import_module("bench.operator_report")
+    values = load_yaml((ROOT / "charts/fauna-operator/values.yaml").read_text())
+
+    needed = sizing.request_millicores(sizing.results.read(sizing.RESULTS), 10)
+
+    assert needed <= int(values["resources"]["requests"]["cpu"].removesuffix("m"))
+
+
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
