@@ -11,6 +11,20 @@ from fauna_operator.model.objects import Object
 
 HOSTNAME_LABEL = "kubernetes.io/hostname"
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
+# Autoscalers begin a drain with one of these NoSchedule taints instead of a cordon.
+DRAIN_TAINTS = (
+    "karpenter.sh/disrupted",
+    "karpenter.sh/disruption",  # before Karpenter 1.0
+    "ToBeDeletedByClusterAutoscaler",
+)
+
+
+class Taint(msgspec.Struct, frozen=True):
+    """A taint of a node."""
+
+    key: str = ""
+    value: str = ""
+    effect: str = ""
 
 
 class Node(msgspec.Struct, frozen=True):
@@ -21,21 +35,32 @@ class Node(msgspec.Struct, frozen=True):
     hostname: str = ""  # the hostname label, to which local volumes are pinned
     labels: Mapping[str, str] = {}
     out_of_service: bool = False  # has the taint by which an administrator declares it shut down
-    cordoned: bool = False
+    cordoned: bool = False  # by `kubectl cordon`, or by one of `DRAIN_TAINTS`
+    taints: tuple[Taint, ...] = ()  # those that keep a pod away unless it tolerates them
 
     @classmethod
     def from_resource(cls, item: Object) -> Self:
         """Parse a Node object. Thousands of nodes share the text of their labels."""
         labels = item["metadata"].get("labels", {})
-        taints = item.get("spec", {}).get("taints") or ()
+        spec = item.get("spec", {})
+        taints = msgspec.convert(spec.get("taints") or (), tuple[Taint, ...])
+        is_drained = any(
+            each.key in DRAIN_TAINTS and each.effect == "NoSchedule" for each in taints
+        )
         return cls(
             item["metadata"]["name"],
             is_ready(item),
             hostname=labels.get(HOSTNAME_LABEL, ""),
             labels={intern(key): intern(value) for key, value in labels.items()},
-            out_of_service=any(taint.get("key") == OUT_OF_SERVICE_TAINT for taint in taints),
-            cordoned=bool(item.get("spec", {}).get("unschedulable")),
+            out_of_service=any(taint.key == OUT_OF_SERVICE_TAINT for taint in taints),
+            cordoned=bool(spec.get("unschedulable")) or is_drained,
+            taints=tuple(each for each in taints if each.effect in ("NoSchedule", "NoExecute")),
         )
+
+    @property
+    def is_schedulable(self) -> bool:
+        """Whether the node works and is not about to be drained."""
+        return self.ready and not (self.cordoned or self.out_of_service)
 
     def is_among(self, hostnames: Collection[str]) -> bool:
         """Return whether a volume that is pinned to `hostnames` may be on this node."""
