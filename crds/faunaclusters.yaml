@@ -1105,7 +1105,10 @@ spec:
                     type: boolean
                     default: true
                   maxReplacementsPerHour:
-                    description: The maximum number of automatic replacements in one hour.
+                    description: >-
+                      The maximum number of automatic replacements in one hour. The replacements
+                      for drains count only against further drains, so they never delay the
+                      replacement of a lost member.
                     type: integer
                     minimum: 0
                     maximum: 10
@@ -1125,6 +1128,20 @@ spec:
                     - rule: >-
                         !self.matches('^([0-9]{1,6}(h|m|s|ms))+$') || duration(self) >= duration('20s')
                       message: must be at least 20s
+                  replaceOnDrain:
+                    description: The replacement of members whose nodes are being drained.
+                    type: object
+                    properties:
+                      enabled:
+                        description: >-
+                          Replace a member whose node is cordoned or is being drained by an
+                          autoscaler, if the member has a local volume or is the only voter.
+                          The new member joins first. This requires `selfHealing.enabled`, a
+                          healthy cluster and an eligible node. If false, the operator only
+                          reports the member.
+                        type: boolean
+                        default: false
+                    default: {}
                 default: {}
               updateStrategy:
                 description: >-
@@ -1992,7 +2009,8 @@ spec:
                       description: >-
                         Why the member is going to be replaced: Requested if it is listed in
                         `spec.replaceMembers`, StorageClass if its volume has another class,
-                        or Size if `spec.storage.size` changed before it had a volume.
+                        Size if `spec.storage.size` changed before it had a volume, or NodeDrain
+                        because of `spec.selfHealing.replaceOnDrain`.
                       type: string
                     problem:
                       description: >-

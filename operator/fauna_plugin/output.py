@@ -29,7 +29,12 @@ from fauna_plugin.specs import backup_spec, cluster_spec
 
 NOT_PROBLEMS = (ConditionType.RECONCILING, ConditionType.STALLED)  # they repeat Ready
 # The reasons of Degraded that are worth printing even while it is false.
-RISK_REASONS = (Reason.NODE_SHARED, Reason.ZONE_HOLDS_MAJORITY, Reason.DRAIN_BLOCKED)
+RISK_REASONS = (
+    Reason.NODE_SHARED,
+    Reason.ZONE_HOLDS_MAJORITY,
+    Reason.DRAIN_BLOCKED,
+    Reason.VOLUME_ON_CORDONED_NODE,
+)
 FAILED_PHASES = (BackupPhase.FAILED, RestorePhase.FAILED)
 TERMINAL_PHASES = (*FAILED_PHASES, BackupPhase.COMPLETED, RestorePhase.COMPLETED)
 RANGES_MAX = 20  # the operator lists the oldest range and the newest ones

@@ -391,6 +391,7 @@ class Plan(msgspec.Struct, frozen=True):
     waiting: bool = False  # blocked by something that may end at any moment, so poll for it
     uses_node_list: bool = False  # the actions require a fresh `Inventory.node_list`
     staging: Staging = Staging()
+    drain_obstacle: str = ""  # why `spec.selfHealing.replaceOnDrain` cannot replace a member now
     # The refused work that is still needed. Each entry is a sequence that is retried in order.
     retries: tuple[tuple[Action, ...], ...] = ()
 

@@ -33,6 +33,7 @@ IDENTITY = f"{GROUP}/identity"
 NONCE = f"{GROUP}/nonce"
 DIVERGED = f"{GROUP}/diverged"  # on a PVC: "true" if its member differed from a majority
 REPLACES = f"{GROUP}/replaces"
+FOR_DRAIN = f"{GROUP}/for-drain"  # on a PVC: "true" if its member replaces one on a drained node
 # On a PVC or a safety backup: the UID of the FaunaRestore that it is for. On a FaunaCluster: the
 # fingerprint of the FaunaRestore that created it.
 RESTORE = f"{GROUP}/restore"

@@ -51,9 +51,15 @@ def pvc_annotations(desired: Desired, identity: ClusterIdentity) -> dict[str, st
 
 
 def member_pvc(
-    desired: Desired, identity: ClusterIdentity, member_id: int, size: str, *, replaces: int = 0
+    desired: Desired,
+    identity: ClusterIdentity,
+    member_id: int,
+    size: str,
+    *,
+    replaces: int = 0,
+    is_for_drain: bool = False,
 ) -> Manifest:
-    """Return the manifest of a member's PVC. `replaces` is the ID of a lost member, or 0."""
+    """Return the manifest of a member's PVC. `replaces` is the ID of a voter, or 0."""
     annotations = pvc_annotations(desired, identity)
     storage = desired.spec.storage
     annotations[names.REQUESTED_SIZE] = storage.size
@@ -63,6 +69,8 @@ def member_pvc(
         annotations[names.REQUESTED_ATTRIBUTES] = storage.volume_attributes_class_name
     if replaces:
         annotations[names.REPLACES] = str(replaces)
+    if is_for_drain:
+        annotations[names.FOR_DRAIN] = "true"
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",

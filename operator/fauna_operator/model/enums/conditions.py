@@ -143,6 +143,7 @@ class Reason(StrEnum):
     ZONE_HOLDS_MAJORITY = "ZoneHoldsMajority"
     TOPOLOGY_UNKNOWN = "TopologyUnknown"
     DRAIN_BLOCKED = "DrainBlocked"
+    VOLUME_ON_CORDONED_NODE = "VolumeOnCordonedNode"
 
     # CredentialsReady
     CA_EXPIRED = "CAExpired"

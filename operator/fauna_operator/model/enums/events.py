@@ -25,6 +25,7 @@ class EventReason(StrEnum):
     ROLLOUT_PAUSED = "RolloutPaused"  # a pod template was recorded as failed
     STEP_BLOCKED = "StepBlocked"
     DRAIN_BLOCKED = "DrainBlocked"
+    VOLUME_ON_CORDONED_NODE = "VolumeOnCordonedNode"
     HIBERNATED = "Hibernated"
     RESUMED = "Resumed"
 

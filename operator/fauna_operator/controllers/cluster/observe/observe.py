@@ -309,13 +309,14 @@ async def _read_inventory(
     )
     nodes = NodeReader(kube, node_list)
     await nodes.read(pod.node for pod in (*pods, *predecessor_pods))
-    ready = {pod.member_id for pod in pods if pod.ready}
+    cordoned = {node.name for node in nodes.nodes or () if node.cordoned}
+    settled = {pod.member_id for pod in pods if pod.ready and pod.node not in cordoned}
     pvcs = found["PersistentVolumeClaim"]
-    # The node of a volume matters only while its member is not ready.
+    # The node of a volume matters only while its member is not ready, or is being drained.
     volume_nodes = {
         member_id(item): await nodes.read_pinned(item)
         for item in pvcs
-        if member_id(item) not in ready
+        if member_id(item) not in settled
     }
     inventory = Inventory(
         pods=pods,

@@ -146,6 +146,7 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
         nonce=annotation(item, names.NONCE),
         replaces=decimal(annotation(item, names.REPLACES)) or 0,
+        is_for_drain=annotation(item, names.FOR_DRAIN) == "true",
         created=epoch(created) if (created := metadata.get("creationTimestamp")) else 0.0,
         diverged=annotation(item, names.DIVERGED) == "true",
         quarantined=metadata.get("labels", {}).get(names.QUARANTINED) == "true",

@@ -22,6 +22,7 @@ from fauna_operator.controllers.cluster.plan import (
     hibernation,
     identity,
     membership,
+    node_drain,
     replacement,
     resources,
     rollout,
@@ -170,6 +171,13 @@ RULES = (
         OperationType.REPLACE_MEMBER,
         Reason.REPLACING,
     ),
+    Rule(
+        "replace_on_drain",
+        node_drain.replace_on_drain,
+        OperationType.REPLACE_MEMBER,
+        Reason.REPLACING,
+        uses_node_list=True,
+    ),
     Rule("scale_voters", membership.scale_voters, OperationType.ADD_MEMBER, Reason.SCALING),
     Rule(
         "scale_read_replicas",
@@ -201,7 +209,13 @@ def plan(desired: Desired, observed: Observed, now: float, policy: OperatorPolic
             break
     blocked = tuple(map(held.explain, blockers))
     retries = tuple(held.retries)
-    return msgspec.structs.replace(step, blocked=blocked, staging=view.staging, retries=retries)
+    return msgspec.structs.replace(
+        step,
+        blocked=blocked,
+        staging=view.staging,
+        retries=retries,
+        drain_obstacle=node_drain.obstacle(view),
+    )
 
 
 __all__ = ["RULES", "Rule", "plan"]

@@ -48,6 +48,7 @@ INDEPENDENCE = {
             "ensure_pvcs",
             "replace_lost_voter",
             "replace_members",
+            "replace_on_drain",
             "scale_voters",
             "scale_read_replicas",
         ),

@@ -19,7 +19,7 @@ from fauna_operator.controllers.cluster.plan.member_loss import loss_reason, los
 from fauna_operator.controllers.cluster.plan.scheduling import unschedulable_reason
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import emptied_members
-from fauna_operator.model import Peer
+from fauna_operator.model import Peer, Pvc
 from fauna_operator.model.actions import (
     ChangeMembership,
     DrainMember,
@@ -96,7 +96,7 @@ def remove_lost_learner(view: View) -> Outcome:
         is_new = view.observed.pvc(learner.id) is None and not _has_replicated(view, learner)
         if not why or is_new:
             continue
-        blocker = _self_healing_blocker(view)
+        blocker = self_healing_blocker(view)
         if blocker and learner.id not in view.desired.spec.replace_members:
             return Outcome.note(
                 Reason.REPLACE_BLOCKED, f"cannot replace member {learner.id} ({why}): {blocker}"
@@ -118,7 +118,9 @@ def replace_lost_voter(view: View) -> Outcome:
         return NOTHING
     replacement = _replacement_learner(view)
     lost, why = _voter_to_replace(view, replacement)
-    blocker = _replacement_blocker(view, lost) or ("" if replacement else _rate_limit_blocker(view))
+    earlier = (pvc for pvc in view.observed.inventory.pvcs if pvc.replaces and not pvc.is_for_drain)
+    over_limit = "" if replacement else rate_limit_blocker(view, earlier)
+    blocker = _replacement_blocker(view, lost) or over_limit
     if blocker and lost.id in view.desired.spec.replace_members:
         return NOTHING  # the limits do not apply to `replace_members`
     if blocker:
@@ -162,24 +164,21 @@ def _replacement_blocker(view: View, lost: Peer) -> str:
     others = [peer for peer in view.configuration.voters if peer.id != lost.id]
     # A voter whose PVC is terminating still has its data, and counts while it is healthy.
     healthy = sum(view.healthy(peer.id) for peer in others) + view.healthy(lost.id)
-    if blocker := _self_healing_blocker(view):
+    if blocker := self_healing_blocker(view):
         return blocker
     return "" if healthy >= quorum(voters) else f"fewer than {quorum(voters)} voters are healthy"
 
 
-def _self_healing_blocker(view: View) -> str:
+def self_healing_blocker(view: View) -> str:
     """Return why all replacements are suspended, or "" if they are allowed."""
     if not view.desired.spec.self_healing.enabled:
         return "spec.selfHealing.enabled is false"
     return "more than half of the nodes are NotReady" if view.most_nodes_down() else ""
 
 
-def _rate_limit_blocker(view: View) -> str:
-    recent = [
-        pvc
-        for pvc in view.observed.inventory.pvcs
-        if pvc.replaces and view.now - pvc.created < HOUR_S
-    ]
+def rate_limit_blocker(view: View, replacements: Iterable[Pvc]) -> str:
+    """Return why the PVCs of earlier replacements allow no further one now, or ""."""
+    recent = [pvc for pvc in replacements if view.now - pvc.created < HOUR_S]
     if len(recent) >= view.desired.spec.self_healing.max_replacements_per_hour:
         return (
             f"{len(recent)} members were replaced in the last hour, which is the limit set "

@@ -1,4 +1,4 @@
-"""Rules that replace members because of `spec.replaceMembers` or a change of the storage class.
+"""Rules that replace members because of `spec.replaceMembers`, a new storage class or a drain.
 
     add a learner → it catches up → promote it → transfer leadership → drain → remove the old member
 
@@ -11,6 +11,7 @@ Invariant: a member leaves only after its successor holds the data, unless
 no member.
 """
 
+from fauna_operator.controllers.cluster.drains import NODE_DRAIN
 from fauna_operator.controllers.cluster.plan import membership
 from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
 from fauna_operator.controllers.cluster.plan.scheduling import is_new
@@ -58,7 +59,7 @@ def free_node(view: View) -> Outcome:
     if len(learners) <= spec.read_replicas or not _lacks_only_a_node(view, learners[-1]):
         return NOTHING
     victim = lost[0][0].id if (lost := lost_voters(view)) else _outgoing(view)
-    if not victim:
+    if not victim or (not lost and victim == drained_member(view)):
         return NOTHING
     if not _is_voter(view, victim):
         return membership.drain_and_remove(view, victim)
@@ -90,13 +91,25 @@ def replace_members(view: View) -> Outcome:
         if not _is_voter(view, outgoing) or (lost and outgoing not in lost):
             return NOTHING  # `scale_voters` selects the voter to remove
         return membership.remove_voter(view, outgoing)
-    return _take_over(view, view.successor, outgoing) if view.successor else _add_successor(view)
+    if view.successor:
+        return _take_over(view, view.successor, outgoing)
+    return NOTHING if drained_member(view) else _add_successor(view)  # see `node_drain.py`
+
+
+def drained_member(view: View) -> int:
+    """Return the ID of the member to replace next if only a drain requires that, or else 0."""
+    configuration = view.observed.configuration
+    if configuration is None or len(configuration.voters) != view.desired.spec.voters:
+        return 0
+    outgoing = _outgoing(view)
+    return outgoing if view.replacements.get(outgoing) == NODE_DRAIN else 0
 
 
 def _outgoing(view: View) -> int:
     """Return the ID of the member to replace next, or 0 if there is none.
 
-    Listed members go first, and among equals the unhealthy ones, the voters, and the leader last.
+    Listed members go first, and those that only a drain requires go last. Among equals, the order
+    is the unhealthy ones, the voters, and the leader last.
     """
     leader = view.observed.leader
     listed = view.desired.spec.replace_members
@@ -107,6 +120,7 @@ def _outgoing(view: View) -> int:
         key=lambda member_id: (
             has_surplus_voter and not _is_voter(view, member_id),
             member_id not in listed,
+            view.replacements[member_id] == NODE_DRAIN,
             view.healthy(member_id),
             member_id == leader.member_id,
             not _is_voter(view, member_id),

@@ -11,6 +11,7 @@ its data is lost and the member must be replaced.
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
+from fauna_operator.controllers.cluster.plan.replacement import drained_member
 from fauna_operator.controllers.cluster.plan.root_secret import ensure_source
 from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
@@ -187,11 +188,13 @@ def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:
 def ensure_pvcs(view: View) -> Outcome:
     """Create the missing PVCs of members that cannot have held data."""
     configuration = view.observed.configuration
+    voters = set[int]()
     have_data = set[int]()
     if configuration is not None:
-        have_data = {peer.id for peer in (*configuration.voters, *configuration.voters_outgoing)}
-        have_data |= {p.id for p in configuration.learners if _had_data(view, p.id)}
-    replaces = lost[0][0].id if configuration and (lost := lost_voters(view)) else 0
+        voters = {peer.id for peer in (*configuration.voters, *configuration.voters_outgoing)}
+        have_data = voters | {p.id for p in configuration.learners if _had_data(view, p.id)}
+    lost = lost_voters(view) if configuration else []
+    replaces = lost[0][0].id if lost else 0
     missing = [
         member_id
         for member_id in view.member_ids
@@ -200,10 +203,26 @@ def ensure_pvcs(view: View) -> Outcome:
     size = new_volume_size(view.desired, view.observed)
     actions = []
     for member_id in missing:
-        pvc = member_pvc(view.desired, view.identity, member_id, size, replaces=replaces)
+        drained = 0 if lost else _drained_predecessor(view, member_id)
+        # As the replacement of a voter, it stays if the node is deleted before it has joined.
+        replaced = drained if drained in voters else replaces
+        pvc = member_pvc(
+            view.desired,
+            view.identity,
+            member_id,
+            size,
+            replaces=replaced,
+            is_for_drain=drained > 0,
+        )
         actions.append(Create(pvc))
         replaces = 0  # the others scale up, and do not count towards the limit of replacements
     return Outcome(tuple(actions))
+
+
+def _drained_predecessor(view: View, member_id: int) -> int:
+    """Return the member on a drained node that a new member succeeds, or 0 if there is none."""
+    drained = drained_member(view)
+    return drained if drained and view.successor and view.successor.id == member_id else 0
 
 
 def resize_pvcs(view: View) -> Outcome:

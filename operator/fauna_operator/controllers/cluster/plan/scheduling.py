@@ -10,6 +10,7 @@ Note: an unschedulable member that has run before is treated differently. The ne
 unsatisfiable, and continuing the rollout would take down another voter.
 """
 
+from fauna_operator.controllers.cluster.drains import cordoned_node_of
 from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
 from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import Pod
@@ -67,6 +68,8 @@ def _needs_node(view: View, member_id: int) -> bool:
     pod = view.observed.pod(member_id)
     pvc = view.observed.pvc(member_id)
     if is_new(view, member_id) or pvc is None or pvc.deleting or pvc.quarantined or pvc.copied:
+        return False
+    if cordoned_node_of(view.observed, pvc):  # it can use no node that a new member could take
         return False
     if pod is None:
         return True

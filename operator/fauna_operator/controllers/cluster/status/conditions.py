@@ -146,7 +146,9 @@ def condition_states(
     states: ConditionStates = {
         ConditionType.AVAILABLE: available,
         **readiness(ready, stalled=is_stalled, suspended=is_suspended),
-        ConditionType.DEGRADED: degraded(desired, observed, blocked, available[1], work),
+        ConditionType.DEGRADED: degraded(
+            desired, observed, blocked, available[1], work, drain_obstacle=plan.drain_obstacle
+        ),
         ConditionType.CREDENTIALS_READY: _credentials_ready(desired, observed, blocked, now),
         ConditionType.VOLUMES_READY: volumes_ready(desired, observed),
     }

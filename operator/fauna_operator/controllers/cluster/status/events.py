@@ -151,6 +151,8 @@ def _lifecycle_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[E
     )
     if current.get("reason") == Reason.DRAIN_BLOCKED != previous.get("reason"):
         yield Event(EventReason.DRAIN_BLOCKED, current["message"], warning=True)
+    if current.get("reason") == Reason.VOLUME_ON_CORDONED_NODE != previous.get("reason"):
+        yield Event(EventReason.VOLUME_ON_CORDONED_NODE, current["message"], warning=True)
 
 
 def _certificate_events(before: ClusterStatus, after: ClusterStatus) -> Iterable[Event]:

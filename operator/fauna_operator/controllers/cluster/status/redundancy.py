@@ -8,6 +8,7 @@ is the most important finding, and the message lists the others.
 from collections import Counter
 from collections.abc import Iterable
 
+from fauna_operator.controllers.cluster.status.drains import drain_finding
 from fauna_operator.controllers.cluster.status.effects import effect_of
 from fauna_operator.controllers.cluster.status.planned_work import has_missed_leader, joined_members
 from fauna_operator.controllers.cluster.volumes import members_refusing_snapshots, space_shortage
@@ -34,11 +35,13 @@ def degraded(
     blocked: Iterable[Blocked],
     availability: AnyReason,
     work: AnyReason | None,
+    *,
+    drain_obstacle: str = "",
 ) -> ConditionState:
     """Return the Degraded condition.
 
     `availability` is the reason of Available. `work` is the planned work that explains why
-    members are missing, or None if any shortfall is a loss.
+    members are missing, or None if any shortfall is a loss. `drain_obstacle` is that of the plan.
     """
     if availability in (Reason.HIBERNATING, Reason.HIBERNATED):
         return _degraded_in_hibernation(observed)
@@ -53,9 +56,11 @@ def degraded(
         return state or ("Unknown", Reason.NO_LEADER, "the Raft configuration is unknown")
     state = state or _redundancy(desired, observed, config, work)
     findings = [_quorum_risk(observed, config), _topology(desired, observed, config)]
-    if drain := _blocked_drain(desired, observed, config):  # it leaves the status unchanged
+    drain = drain_finding(desired, observed, config, drain_obstacle)
+    # A drain leaves the status unchanged. Only a blocked one hides the reason of a true status.
+    if drain and (state[0] == "False" or drain[0] == Reason.DRAIN_BLOCKED):
         return combined((state[0], *drain), state[1:], *findings)
-    return combined(state, *findings)
+    return combined(state, drain, *findings)
 
 
 def fault_tolerance(observed: Observed, config: Configuration) -> int:
@@ -196,23 +201,3 @@ def _topology(desired: Desired, observed: Observed, config: Configuration) -> Fi
             if zone and count >= quorum(len(config.voters)):
                 return Reason.ZONE_HOLDS_MAJORITY, f"a majority of the voters runs in zone {zone}"
     return None
-
-
-def _blocked_drain(desired: Desired, observed: Observed, config: Configuration) -> Finding | None:
-    """Return a finding if the budget keeps a voter on a cordoned node."""
-    if not desired.spec.pod_disruption_budget.enabled:
-        return None
-    cordoned = {node.name for node in observed.inventory.nodes or () if node.cordoned}
-    pods = [observed.pod(peer.id) for peer in config.voters]
-    ready = [pod for pod in pods if pod is not None and pod.is_in_service]
-    held = next((pod for pod in ready if pod.node in cordoned), None)
-    if held is None or len(ready) > quorum(max(len(pods), desired.spec.voters)):
-        return None
-    advice = "the drain continues when the other voters are Ready"
-    if desired.spec.voters == 1:
-        advice = (
-            f"move it with `kubectl fauna member replace {desired.name} {held.name}`, or "
-            "accept downtime by setting spec.podDisruptionBudget.enabled to false"
-        )
-    message = f"the PodDisruptionBudget keeps {held.name} on the cordoned node {held.node}"
-    return Reason.DRAIN_BLOCKED, f"{message}; {advice}"

@@ -357,6 +357,16 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     each minute. Its default is 20, and 0 means no limit. It requires members of version 0.4."""
 
 
+class ReplaceOnDrain(msgspec.Struct, frozen=True):
+    """The replacement of members whose nodes are being drained."""
+
+    enabled: bool = False
+    """Replace a member whose node is cordoned or is being drained by an autoscaler, if the member
+    has a local volume or is the only voter. The new member joins first. This requires
+    `selfHealing.enabled`, a healthy cluster and an eligible node. If false, the operator only
+    reports the member."""
+
+
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):
     """The limits on the automatic replacement of lost members."""
 
@@ -365,12 +375,16 @@ class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):
     longer exists."""
 
     max_replacements_per_hour: Annotated[int, Range(min=0, max=10)] = 2
-    """The maximum number of automatic replacements in one hour."""
+    """The maximum number of automatic replacements in one hour. The replacements for drains count
+    only against further drains, so they never delay the replacement of a lost member."""
 
     unreachable_after: Annotated[Duration, duration_min("20s"), OPTIONAL] = ""
     """Also replace a member that the leader has been unable to reach for this long, such as `10m`,
     even though its volume may be intact. The minimum is `20s`. If omitted, unreachable members
     are not replaced."""
+
+    replace_on_drain: ReplaceOnDrain = ReplaceOnDrain()
+    """The replacement of members whose nodes are being drained."""
 
 
 class UpdateStrategy(msgspec.Struct, frozen=True, rename="camel"):

@@ -353,8 +353,8 @@ class MemberStatus(TypedDict, total=False):
 
     pendingReplacement: str
     """Why the member is going to be replaced: Requested if it is listed in `spec.replaceMembers`,
-    StorageClass if its volume has another class, or Size if `spec.storage.size` changed before it
-    had a volume."""
+    StorageClass if its volume has another class, Size if `spec.storage.size` changed before it
+    had a volume, or NodeDrain because of `spec.selfHealing.replaceOnDrain`."""
 
     problem: str
     """Why the member's pod is not running, as Kubernetes reports it."""

@@ -17,6 +17,7 @@ is healthy. The main keys are:
 - `standby`, `promotion`: the leader's records.
 - `templates`: the recorded last good and failed pod templates.
 - `actions`, `blocked`, `rule`: the expected actions, reasons for waiting, and deciding rule.
+- `drain_obstacle`: the expected reason why a member on a drained node is not replaced.
 """
 
 from pathlib import Path
@@ -77,6 +78,7 @@ def test_plan_matches_case(case: dict[str, Any]) -> None:
     assert expected == [str(action) for action in actual.actions]
     assert case.get("blocked", []) == [blocked.reason for blocked in actual.blocked]
     assert case.get("rule", actual.rule) == actual.rule
+    assert case.get("drain_obstacle", "") == actual.drain_obstacle
 
 
 def hashes(desired: Desired) -> dict[str, str]:

@@ -1,0 +1,70 @@
+"""The rule that begins and abandons the replacement of a member whose node is being drained.
+
+With `spec.selfHealing.replaceOnDrain`, such a member is one of `View.replacements`. Once it has a
+successor, `replacement.py` takes the remaining steps. The cordon is the only request, so removing
+it cancels the replacement. The limits count the annotated PVCs of the successors, and therefore
+survive a restart of the operator.
+
+Invariant: the member never leaves before its successor holds the data, even with
+`spec.updateStrategy.allowRemoveFirst`.
+"""
+
+from fauna_operator.controllers.cluster.plan import membership
+from fauna_operator.controllers.cluster.plan.placement import has_eligible_node
+from fauna_operator.controllers.cluster.plan.replacement import drained_member
+from fauna_operator.controllers.cluster.plan.scheduling import unschedulable_reason
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+
+UNSCHEDULABLE_S_MAX = 300.0  # long enough for an autoscaler to add a node
+
+
+def replace_on_drain(view: View) -> Outcome:
+    """Add a successor if nothing stands in the way, or remove one that cannot be scheduled."""
+    if not drained_member(view):
+        return NOTHING
+    if view.successor is None:
+        return NOTHING if obstacle(view) else membership.add_member(view)
+    pvc = view.observed.pvc(view.successor.id)
+    is_overdue = pvc is not None and view.now - pvc.created > UNSCHEDULABLE_S_MAX
+    if is_overdue and unschedulable_reason(view, view.successor.id):
+        return Outcome((membership.change(view, "remove", view.successor.id),))
+    return NOTHING
+
+
+def obstacle(view: View) -> str:
+    """Return why the next replacement for a drain cannot begin, or "" if it can or none is due."""
+    outgoing = drained_member(view)
+    if outgoing and view.desired.spec.paused:
+        return "spec.paused is true"
+    if not outgoing or view.successor is not None:
+        return ""
+    return (
+        membership.self_healing_blocker(view)
+        or _health_obstacle(view, outgoing)
+        or _rate_obstacle(view)
+        or ("" if has_eligible_node(view) else "no other node is eligible for a new member")
+    )
+
+
+def _health_obstacle(view: View, outgoing: int) -> str:
+    """The outgoing member is exempt, because the drain may have evicted it already."""
+    for peer in view.configuration.members:
+        pod = view.observed.pod(peer.id)
+        is_serving = pod is not None and pod.is_in_service and view.healthy(peer.id)
+        if peer.id != outgoing and not is_serving:
+            return f"member {peer.id} is not healthy"
+    if len(view.configuration.members) != view.desired.spec.replicas:
+        return "the cluster is being scaled"
+    return ""
+
+
+def _rate_obstacle(view: View) -> str:
+    pvcs = view.observed.inventory.pvcs
+    abandoned = sum(
+        pvc.quarantined and not pvc.nonce and view.now - pvc.created < membership.DAY_S
+        for pvc in pvcs
+        if pvc.is_for_drain
+    )
+    if abandoned >= membership.ATTEMPTS_PER_DAY_MAX:
+        return f"{abandoned} successors were abandoned in the last 24 hours"
+    return membership.rate_limit_blocker(view, (p for p in pvcs if p.replaces or p.is_for_drain))
