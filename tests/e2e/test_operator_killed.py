@@ -24,6 +24,7 @@ from support.e2e.backups import STORE_REF, BackupEnv, backup_store
 from support.e2e.documents import assert_documents_intact, fill
 from support.e2e.killer import OperatorKiller
 from support.e2e.markers import local_provider_only
+from support.e2e.nodes import drain, node_of
 from support.e2e.restores import Restores
 from support.e2e.topology import FAST_UPDATES, Topology, under_load
 
@@ -126,6 +127,28 @@ def test_replacement_survives_operator_kills(crashing: CrashingOperator) -> None
             "a successor", lambda: topology.stable_status(3) and victim not in topology.voters()
         )
     assert [1, 1] == [created["pods"], created["persistentvolumeclaims"]]
+    assert {victim} == before.keys() - topology.voters().keys()
+
+
+@pytest.mark.alone  # It drains a node.
+def test_drain_survives_operator_kills(crashing: CrashingOperator) -> None:
+    """A leader that is evicted from its local volume gets exactly one successor."""
+    topology, database = crashing.topology, crashing.database
+    before = topology.voters()
+    victim = topology.status()["leader"]
+    node = node_of(database, victim)
+    database.cluster.api.merge(
+        database.path, {"spec": {"selfHealing": {"replaceOnDrain": {"enabled": True}}}}
+    )
+    try:
+        with under_load(database, "killed-drain", is_paced=True):
+            drain(database, node, seconds=100)
+            created = crashing.until(
+                "a successor", lambda: topology.stable_status(3) and victim not in topology.voters()
+            )
+    finally:
+        database.cluster.kubectl("uncordon", node)
+    assert 1 == created["persistentvolumeclaims"]
     assert {victim} == before.keys() - topology.voters().keys()
 
 

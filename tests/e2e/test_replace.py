@@ -12,6 +12,7 @@ from devcluster.deploy import Database, condition
 from devcluster.failures import CommandFailed
 from kind_test_helpers.faults import Faults
 from support.e2e.documents import overflow_log
+from support.e2e.nodes import drain, node_of
 from support.e2e.topology import (
     FAST_UPDATES,
     TIMEOUT_S,
@@ -81,11 +82,6 @@ def test_member_with_large_data_is_replaced(topology: Topology) -> None:
         assert_replaced(topology, workload, follower(topology), "claim deleted", delete_claim)
 
 
-def node_of(topology: Topology, member: str) -> str:
-    [pod] = [p for p in topology.database.pods() if p["metadata"]["name"] == member]
-    return str(pod["spec"]["nodeName"])
-
-
 def follower_without_operator(topology: Topology) -> str:
     """Return a follower that does not share a node with the operator.
 
@@ -98,7 +94,7 @@ def follower_without_operator(topology: Topology) -> str:
         pod["spec"]["nodeName"] for pod in database.cluster.api.items(f"{path}?{selector}")
     }
     followers = set(topology.voters()) - {topology.status()["leader"]}
-    return min(name for name in followers if node_of(topology, name) not in operator_nodes)
+    return min(name for name in followers if node_of(topology.database, name) not in operator_nodes)
 
 
 @pytest.mark.alone  # It powers off a node.
@@ -111,7 +107,7 @@ def test_member_on_deleted_or_unreachable_node_is_replaced(topology: Topology) -
         contextlib.ExitStack() as active_faults,
     ):
         victim = follower_without_operator(topology)
-        node = node_of(topology, victim)
+        node = node_of(topology.database, victim)
 
         def power_off(_: Topology, __: str) -> None:
             active_faults.enter_context(faults.powered_off(node))
@@ -120,7 +116,7 @@ def test_member_on_deleted_or_unreachable_node_is_replaced(topology: Topology) -
         assert_replaced(topology, workload, victim, "node gone", power_off)
 
         victim = follower_without_operator(topology)
-        isolated = node_of(topology, victim)
+        isolated = node_of(topology.database, victim)
 
         def cut_off(_: Topology, __: str) -> None:
             topology.edit(selfHealing={**HEALING, "unreachableAfter": "20s"})
@@ -141,7 +137,7 @@ def ready(node: dict[str, object]) -> bool:
 @pytest.mark.alone  # It closes the peer port of nodes.
 def test_available_condition_reports_quorum_loss_while_pods_are_ready(topology: Topology) -> None:
     cluster = topology.database.cluster
-    nodes = {node_of(topology, name) for name in topology.voters()}
+    nodes = {node_of(topology.database, name) for name in topology.voters()}
     pods = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in topology.database.pods()}
     with contextlib.ExitStack() as active_faults:
         for node in nodes:
@@ -171,12 +167,6 @@ def cordoned(topology: Topology, *nodes: str) -> Iterator[None]:
             topology.database.cluster.kubectl("uncordon", node)
 
 
-def drain(topology: Topology, node: str, *, seconds: int) -> None:
-    selector = f"--pod-selector=fauna.dev/cluster={topology.database.name}"
-    flags = ("--ignore-daemonsets", selector, f"--timeout={seconds}s")
-    topology.database.cluster.kubectl("drain", node, *flags, seconds_max=seconds + 60)
-
-
 @pytest.mark.alone  # It drains nodes.
 def test_disruption_budget_limits_node_drains(topology: Topology) -> None:
     """With five members, two nodes can be drained but not a third. No member is replaced."""
@@ -184,19 +174,19 @@ def test_disruption_budget_limits_node_drains(topology: Topology) -> None:
     topology.await_stable(5)
     voters = topology.voters()
     with under_light_load(topology.database, "drain") as workload:
-        first, second, third = (node_of(topology, name) for name in sorted(voters)[:3])
+        first, second, third = (node_of(topology.database, name) for name in sorted(voters)[:3])
         with cordoned(topology, first, second, third):
-            drain(topology, first, seconds=100)
-            drain(topology, second, seconds=100)
+            drain(topology.database, first, seconds=100)
+            drain(topology.database, second, seconds=100)
             with pytest.raises(CommandFailed, match="disruption budget"):
-                drain(topology, third, seconds=15)
+                drain(topology.database, third, seconds=15)
             workload.run_until(writes=50)
             status = topology.status()
             assert "True" == condition(status, "Available")
             assert 0 == status["faultTolerance"]
         topology.await_stable(5)
-        for node in sorted({node_of(topology, name) for name in voters}):
+        for node in sorted({node_of(topology.database, name) for name in voters}):
             with cordoned(topology, node):
-                drain(topology, node, seconds=100)
+                drain(topology.database, node, seconds=100)
             topology.await_stable(5)
     assert voters == topology.voters()

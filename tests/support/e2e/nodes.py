@@ -26,6 +26,19 @@ def nodes_of(site: Database, selector: str) -> set[str]:
     return {pod["spec"]["nodeName"] for pod in pods if pod["status"]["phase"] == "Running"}
 
 
+def node_of(site: Database, member: str) -> str:
+    """Return the node of a member's pod."""
+    [pod] = [pod for pod in site.pods() if pod["metadata"]["name"] == member]
+    return str(pod["spec"]["nodeName"])
+
+
+def drain(site: Database, node: str, *, seconds: int) -> None:
+    """Cordon a node and evict the members of `site`. Raises `CommandFailed` after `seconds`."""
+    selector = f"--pod-selector=fauna.dev/cluster={site.name}"
+    flags = ("--ignore-daemonsets", selector, f"--timeout={seconds}s")
+    site.cluster.kubectl("drain", node, *flags, seconds_max=seconds + 60)
+
+
 def expendable_nodes(site: Database) -> set[str]:
     """Return the nodes that have neither the site's operator nor the endpoint of the tests."""
     cluster = site.cluster
