@@ -86,9 +86,10 @@ def _resolve(
     tip: Reader,
     ts: int,
 ) -> None:
+    suffix = keys.suffix(ts)
     for position in positions:
         prefix, increment = writes[position]
-        key, total = tip.first(prefix + keys.suffix(ts), keys.after(prefix)) or (b"", b"")
+        key, total = tip.first(prefix + suffix, prefix + keys.AFTER) or (b"", b"")
         # A forged backup can have a longer key that begins with the prefix.
         if prefix_of(key) == prefix and (total[0] == mvcc.LIVE or mvcc.is_live(total, ts)):
             writes[position] = prefix, incremented(total, increment)
