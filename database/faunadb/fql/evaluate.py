@@ -14,7 +14,7 @@ import msgspec
 
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.catalog.error_locations import check_schema
-from faunadb.fql.executor.hints import Hints
+from faunadb.fql.executor.hints import Hints, concealed_hint
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.planner.planner import IndexPlanner
@@ -107,7 +107,8 @@ def run(
         rt.explained = {}
         rt.unprepared = {}
         rt.exact_stats |= rt.is_explained_to_admin
-    if context.hints or explain or budget.sample:
+    wants_hints = context.hints or explain
+    if (wants_hints and rt.exact_stats) or budget.sample:
         rt.hints = Hints(("*query*", program.span))
     try:
         if budget.login is None:
@@ -118,7 +119,7 @@ def run(
     except QueryError as error:
         if error.constraint_failures:  # Many paths can repeat one long field name.
             charge_value(rt, error.constraint_failures)
-        error.log = _log_lines(rt)
+        error.log = _log_lines(rt, program, wants_hints=wants_hints)
         error.stats = reported_stats(rt, budget.steps_max + budget.refilled - rt.steps_left)
         raise
     except RecursionError:
@@ -133,7 +134,7 @@ def run(
             budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]
         budget.spent = budget.steps_max + budget.refilled - rt.steps_left
     stats = reported_stats(rt, budget.spent)
-    return EvaluationResult(result, _log_lines(rt), stats)
+    return EvaluationResult(result, _log_lines(rt, program, wants_hints=wants_hints), stats)
 
 
 def _evaluate(
@@ -155,11 +156,9 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
     and of functions with a role. With a range query it would reveal hidden values.
     """
     plan = plan_text(rt.plan) if rt.plan else ""
-    accesses = None if rt.explained is None else tuple(rt.explained.values())
-    if accesses and rt.hints and rt.hints.is_concealed:
-        accesses = ()
     if not rt.exact_stats:
-        return Stats(1, rt.own_reads, rt.own_writes, 0, 0, plan, accesses)
+        return Stats(1, 0, rt.own_writes, 0, 0, plan, None if rt.explained is None else ())
+    accesses = None if rt.explained is None else tuple(rt.explained.values())
     compute_ops = 1 + steps // STEPS_PER_COMPUTE_OP
     view = rt.view
     return Stats(
@@ -167,7 +166,10 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
     )
 
 
-def _log_lines(rt: Runtime) -> tuple[LogLine, ...]:
+def _log_lines(rt: Runtime, program: Program, *, wants_hints: bool) -> tuple[LogLine, ...]:
+    """Return the lines of the summary. Like the cost, hints depend on unreadable documents."""
+    if wants_hints and not rt.exact_stats:
+        return (*rt.log, concealed_hint(program.span))
     return tuple(rt.log) if rt.hints is None else (*rt.log, *rt.hints.lines())
 
 

@@ -54,8 +54,9 @@ REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without readin
 _PLAIN_DEFINITION = re.compile(r"(?: \[|[\w .,;(){}\]])+")  # No path has a subscript.
 _GUIDE = 'See "Make queries use indexes" in the manual (docs/how-to/query-plans.md#{code}).'
 _CONCEALED = (
-    "plan_concealed - The plans and hints of this query are not shown, because a role predicate "
-    f"reads other documents. An admin can see them. {_GUIDE.format(code='plan_concealed')}"
+    "plan_concealed - Plans, hints and read counts are not shown to this caller, because they "
+    "could reveal documents that it may not read. An admin can explain the query as a role or a "
+    f"document, in the shell or the console. {_GUIDE.format(code='plan_concealed')}"
 )
 
 
@@ -114,10 +115,9 @@ class Hints:
 
     def lines(self) -> tuple[LogLine, ...]:
         """Return the hints as lines for the response's `summary`."""
-        hints = [(_CONCEALED, self.site)] if self.is_concealed else self._hints
         return tuple(
             LogLine(text, span, long=True, source=source, severity="performance_hint")
-            for text, (source, span) in hints
+            for text, (source, span) in self._hints
         )
 
     def advice(self, rt: Runtime, shape: str) -> str:
@@ -273,6 +273,11 @@ class Hints:
             self._hints[hint] = None
             self._lengths[kind] += len(hint[0])
         return hint
+
+
+def concealed_hint(span: tuple[int, int]) -> LogLine:
+    """Return the only hint that a restricted caller gets. `span` is that of the whole query."""
+    return LogLine(_CONCEALED, span, long=True, severity="performance_hint")
 
 
 def reads_database(set_value: SetValue) -> bool:

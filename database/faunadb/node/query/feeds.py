@@ -279,7 +279,6 @@ class _Page:
         self._events: list[bytes] = []
         self._bytes = 0
         self._reads = 0
-        self._own_reads = 0
         self._bytes_read = 0
         self._sees_all_changes = feed.context.role in SERVER_ROLES
         self._exact_stats = self._sees_all_changes
@@ -347,7 +346,7 @@ class _Page:
             b"true" if self._has_next else b"false",
             _stats(self._feed.budget.spent, self._reads, self._bytes_read)
             if self._exact_stats
-            else _stats(0, self._own_reads, 0),
+            else _stats(0, 0, 0),
         )
 
     def _check_index_has_history(self) -> None:
@@ -492,9 +491,7 @@ class _Page:
         self._position = change.position
         if event is not None and data is not None:
             steps = feed.budget.spent - before_spent
-            own_reads = before.own_reads + after.own_reads
-            self._own_reads += own_reads
-            cost = (steps, reads, bytes_read) if self._exact_stats else (0, own_reads, 0)
+            cost = (steps, reads, bytes_read) if self._exact_stats else (0, 0, 0)
             self._add(event, data, _stats(*cost))
 
     def _add(self, event: SetEvent, data: bytes, stats: bytes) -> None:

@@ -6,10 +6,9 @@ rows of a scan are such documents from the start, and stay in their block. For a
 gives each readable `Doc` a scan, which records that decision (`executor/scans.py`).
 """
 
-from bisect import bisect_left
 from collections.abc import Sequence
 from contextlib import suppress
-from itertools import chain, compress, repeat
+from itertools import compress, repeat
 from operator import add, attrgetter, not_
 from typing import Any
 
@@ -187,56 +186,6 @@ class Scanned(Documents):
 
     def for_predicate(self, rt: Runtime) -> Documents:  # noqa: ARG002 - it overrides a method
         return Scanned(self._scan, self._block, self._places, None, None, self._terms)
-
-
-class Joined(Documents):
-    """The rows of several `parts`, which stay in their blocks."""
-
-    __slots__ = ("_parts",)
-
-    def __init__(self, parts: list[Documents]) -> None:
-        self.size = sum([part.size for part in parts])
-        self.coll = parts[0].coll
-        self.at = parts[0].at
-        self.scans = set().union(*[part.scans for part in parts])
-        self.documents = None
-        self._values = []
-        self._kinds = {Doc}
-        self._fields = {}
-        self._parts = parts
-
-    def values(self) -> list[Any]:
-        self._values = self._values or [doc for part in self._parts for doc in part.values()]
-        return self._values
-
-    def take(self, places: Places) -> Documents:
-        if list(places) != sorted(places):
-            return Documents(selected(self.values(), places), self.scans)
-        parts = []
-        start = 0
-        for part in self._parts:
-            end = start + part.size
-            if own := places[bisect_left(places, start) : bisect_left(places, end)]:
-                parts.append(part.take([place - start for place in own]))
-            start = end
-        return parts[0] if len(parts) == 1 else Joined(parts)
-
-    def ids(self) -> list[int]:
-        return list(chain.from_iterable([part.ids() for part in self._parts]))
-
-    def serves(self, rt: Runtime) -> bool:
-        return all(part.serves(rt) for part in self._parts)
-
-    def stored(self, rt: Runtime, name: str) -> list[Value] | None:
-        found: list[Value] = []
-        for part in self._parts:
-            if (values := part.stored(rt, name)) is None:
-                return None
-            found += values
-        return found
-
-    def for_predicate(self, rt: Runtime) -> Documents:
-        return Joined([part.for_predicate(rt) for part in self._parts])
 
 
 def _stored_field(rt: Runtime, doc: Any, name: str) -> Any:

@@ -5,16 +5,15 @@ only a few at a time. It therefore looks ahead at rows that have not been read y
 its function for them without the right to read anything else.
 """
 
-from bisect import bisect_right
 from collections.abc import Callable, Sequence
-from itertools import accumulate, compress, islice
+from itertools import compress, islice
 from typing import Any
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.calls import Memo, accepted
 from faunadb.fql.executor.batches.columns import Column, Places, Repeated, places_of
-from faunadb.fql.executor.batches.documents import Documents, Joined, readable
+from faunadb.fql.executor.batches.documents import Documents, readable
 from faunadb.fql.executor.batches.operators import ALL, Batch, Demand, Operator, open_set, reported
 from faunadb.fql.executor.scans import Scan
 from faunadb.fql.runtime.budget import OverBudget
@@ -74,7 +73,7 @@ class Filter(Operator):
                 self._ahead = self.search(rt, count_max)
         if ahead := self._ahead:
             last = next(islice(compress(range(len(ahead)), ahead), wanted - 1, None), None)
-            count = self._count_ahead(wanted) if last is None else last + 1
+            count = len(ahead) if last is None else last + 1
         if (batch := self.source.next(rt, min(count, self.rows_max - self.row_count))) is None:
             return None
         column, position = batch
@@ -88,29 +87,12 @@ class Filter(Operator):
             return batch
         return _part_of(batch, places) if places else Batch(Column([]), position)
 
-    def _count_ahead(self, wanted: int) -> int:
-        """Return how many rows to read if fewer than `wanted` of those ahead have passed.
-
-        Hidden versions decide how far a `Regrouped` source can peek. The count therefore ends where
-        a batch would have ended without a look-ahead.
-        """
-        ahead = self._ahead
-        if wanted == 1 or type(self.source) is not Regrouped:
-            return len(ahead)
-        count = 0
-        while (end := count + min(wanted, control.BATCH_ROWS)) <= len(ahead):
-            wanted -= ahead[count:end].count(True)
-            count = end
-        return count or wanted
-
     def peek(self, rt: Runtime, count: int) -> Column | None:
         while self._ahead or self._look_ahead(rt, count):
             if places := places_of(self._ahead, len(self._ahead)):
                 column = self.source.peek(rt, len(self._ahead))
                 known = [place for place in places[:count] if column and place < column.size]
                 return column.take(known) if column and known else None
-            if type(self.source) is Regrouped:
-                break  # Skipping these rows would shift the later batches.
             self._read(rt, 1)  # The consumer needs a later row, so it needs all of these.
         return None
 
@@ -150,25 +132,19 @@ def _without_reads(
 class Where(Filter):
     """The elements that the `function` of a set with the time `at` accepts."""
 
-    __slots__ = ("_at", "_function", "_has_read")
+    __slots__ = ("_at", "_function")
 
     def __init__(self, source: Operator, function: Any, at: int | None) -> None:
         super().__init__(source)
         self._function = function
         self._at = at
-        self._has_read = False  # The memo may hold the result of a read that counts.
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
-        # A look-ahead uses the memo, and a row must cause the same reads with or without one.
-        rows_min = 1 if self._has_read else control.BATCH_ROWS_MIN
         predicate = Repeated(self._function, column.size)
-        reads = rt.own_reads
-        found = accepted(rt, predicate, column, self._at, self.memo, rows_min=rows_min)
-        self._has_read |= rt.own_reads > reads and column.size >= rows_min and not rt.exact_stats
-        return found
+        return accepted(rt, predicate, column, self._at, self.memo, rows_min=control.BATCH_ROWS_MIN)
 
     def search(self, rt: Runtime, count: int) -> list[bool]:
-        column = None if self._has_read else self.source.peek(rt, count)
+        column = self.source.peek(rt, count)
         values = column.values()[::-1] if column else []
         del column  # It would keep every decoded document.
         found: list[bool] = []
@@ -201,59 +177,14 @@ class Authorize(Filter):
         assert isinstance(column, Documents)
         return readable(rt, column, self._scan, self.memo)
 
-    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:
+    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
         if self._on_hidden is not None:
             self._on_hidden(rejected)
-        rt.own_reads += kept * self._scan.is_counted
-
-
-class Regrouped(Operator):
-    """The elements of `source` in full batches, whose sizes depend only on what is wanted."""
-
-    __slots__ = ("_has_ended", "_pending", "_source")
-    PARTS_MAX = 16  # Each part keeps a block in memory.
-
-    def __init__(self, source: Operator) -> None:
-        self._source = source
-        self._pending: list[Batch] = []
-        self._has_ended = False
-
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        if rt.hints is not None:
-            return None  # A function adds hints for the rows at which it looks ahead.
-        return None if self._pending else self._source.peek(rt, count)
-
-    def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        size = min(wanted, control.BATCH_ROWS)
-        if rt.hints is not None:
-            wanted = size  # The hints would show which further documents an index has returned.
-        parts = self._pending
-        count = sum([part.column.size for part in parts])
-        while count < size and not self._has_ended:
-            if len(parts) == self.PARTS_MAX:
-                parts = [_copied(_joined(parts))]
-            if (batch := self._source.next(rt, wanted - count)) is None:
-                self._has_ended = True
-            else:
-                parts.append(batch)
-                count += batch.column.size
-        self._pending = []
-        if count > size:
-            last = parts.pop()
-            cut = last.column.size - (count - size)
-            parts.append(_part_of(last, range(cut)))
-            self._pending = [_part_of(last, range(cut, last.column.size))]
-        return _joined(parts) if parts else None
 
 
 def open_for_function(rt: Runtime, source: SetValue, after: Any, demand: Demand) -> Operator:
-    """Return the result of `open_set` for a consumer that calls a function for each batch.
-
-    The reads of that function, and so the statistics and the plans, depend on the sizes of the
-    batches. Those must not reveal the hidden documents and the old versions that a scan skips.
-    """
-    found = open_set(rt, source, after, demand.with_values)
-    return Regrouped(found) if rt.is_batched and not rt.exact_stats else found
+    """Return the result of `open_set` for a consumer that calls a function for each batch."""
+    return open_set(rt, source, after, demand.with_values)
 
 
 def _part_of(batch: Batch, places: Places) -> Batch:
@@ -261,39 +192,9 @@ def _part_of(batch: Batch, places: Places) -> Batch:
     return Batch(column.take(places), lambda place: position(places[place]))
 
 
-def _joined(parts: list[Batch]) -> Batch:
-    if len(parts) == 1:
-        return parts[0]
-    columns: list[Any] = [part.column for part in parts]
-    starts = [0, *accumulate([column.size for column in columns])]
-
-    def position(place: int) -> Any:
-        number = bisect_right(starts, place) - 1
-        return parts[number].position(place - starts[number])
-
-    are_documents = all(isinstance(column, Documents) for column in columns)
-    if are_documents and len({(column.coll, id(column.at)) for column in columns}) == 1:
-        return Batch(Joined(columns), position)
-    return Batch(Column([value for column in columns for value in column.values()]), position)
-
-
-def _copied(batch: Batch) -> Batch:
-    """Return the same elements without a reference to their blocks."""
-    column, position = batch
-    values = column.values()
-    copy = Documents(values, column.scans) if isinstance(column, Documents) else Column(values)
-    return Batch(copy, list(map(position, range(column.size))).__getitem__)
-
-
 def authorized(
     rt: Runtime, operator: Operator, scan: Scan, report: Sequence[Any], *, is_readable: bool
 ) -> Operator:
-    """Return the readable documents of a scan. `report` has the last arguments of `reported`.
-
-    As in `report_authorized`, the other documents count only for an admin.
-    """
-    if is_readable:
-        return reported(rt, operator, *report)
-    if rt.exact_stats:
-        return Authorize(reported(rt, operator, *report), scan)
-    return reported(rt, Authorize(operator, scan), *report)
+    """Return the readable documents of a scan. `report` has the last arguments of `reported`."""
+    operator = reported(rt, operator, *report)
+    return operator if is_readable else Authorize(operator, scan)
