@@ -157,7 +157,7 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
     """
     plan = plan_text(rt.plan) if rt.plan else ""
     if not rt.exact_stats:
-        return Stats(1, 0, rt.own_writes, 0, 0, plan, None if rt.explained is None else ())
+        return Stats(1, 0, rt.own_writes, plan=plan)
     accesses = None if rt.explained is None else tuple(rt.explained.values())
     compute_ops = 1 + steps // STEPS_PER_COMPUTE_OP
     view = rt.view

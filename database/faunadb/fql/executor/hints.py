@@ -6,7 +6,7 @@
     missing_aggregates          A report has read many documents that totals could replace.
     large_scan                  A scan has read many documents, or `where` has rejected many.
     non_covered_document_read   A document, or a field that the index does not cover, is read.
-    plan_concealed              The plans and the other hints could reveal a hidden value.
+    plan_concealed              The caller is restricted, so it gets no plans and no other hints.
 
 Each hint is reported once per source location, after the query's log lines. `Runtime.hints` is None
 if the client did not request hints, and within predicates, so they then cost nothing.
@@ -84,7 +84,7 @@ class Hints:
         "_filters",
         "_hints",
         "_large",
-        "_lengths",
+        "_length",
         "_missing",
         "_of_calls",
         "_read",
@@ -92,21 +92,17 @@ class Hints:
         "_scans",
         "_sources",
         "_suggested",
-        "is_concealed",
         "site",
     )  # fmt: skip
 
     def __init__(self, site: Site) -> None:
         self.site = site
         self._missing = "", ""  # The collection and the definition of the last missing index.
-        self.is_concealed = False  # Whether a plan depends on data that the caller may not read.
         self._scans: dict[int, _LargeRead] = {}  # The last scan of each collection.
         self._filters: dict[Site | None, _LargeRead] = {}  # The last function of each `where`.
         self._large: set[Site] = set()  # The places of the `large_scan` hints.
         self._hints: dict[tuple[str, Site], None] = {}
-        # Hints that would not fit in the summary are not kept. Those of stored code are counted
-        # separately, because they can depend on documents that the caller may not read.
-        self._lengths = {"query": 0, "stored": 0}
+        self._length = 0  # Hints that would not fit in the summary are not kept.
         self._of_calls: dict[tuple[str, Site], tuple[str, Site]] = {}  # By method name and site.
         self._read: dict[tuple[str, Site], SetValue] = {}  # The last set of each `full_set_read`.
         self._sources: dict[tuple[int, int | str], list[IndexSet]] = {}
@@ -143,7 +139,7 @@ class Hints:
             scan = this.source if type(this) is MapSet else this
             if name in UNPLANNED_METHODS and type(scan) is AllSet:
                 coll = rt.schema.collections.get(scan.coll)
-                if coll is not None and rt.may_explain(scan.author):
+                if coll is not None:
                     self.on_scan(scan, coll.name, f"`{name}` uses no index, unlike `where`", site)
         elif name in SCAN_METHODS and (
             type(this) is Collection or (type(this) is Module and this.name in COLLECTIONS)
@@ -211,7 +207,7 @@ class Hints:
             self._count(read)
 
     def on_any_scan(self, cause: str, site: Site) -> None:
-        """Report a scan whose size is unknown, or hidden from the caller."""
+        """Report a scan whose size is unknown."""
         self._add("collection_scan", f"{cause} This can cause a read of every document.", site)
 
     def counting(self, source: AllSet, documents: Iterator[Any]) -> Iterator[Any]:
@@ -268,10 +264,9 @@ class Hints:
 
     def _add(self, code: str, text: str, site: Site) -> tuple[str, Site]:
         hint = MESSAGE.cut(f"{code} - {text} {_GUIDE.format(code=code)}"), site
-        kind = "query" if site[0] == self.site[0] else "stored"
-        if hint not in self._hints and self._lengths[kind] <= SUMMARY.characters_max:
+        if hint not in self._hints and self._length <= SUMMARY.characters_max:
             self._hints[hint] = None
-            self._lengths[kind] += len(hint[0])
+            self._length += len(hint[0])
         return hint
 
 

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter, itemgetter
 from typing import Any
 
-from faunadb.fql.runtime.authorization import counts_reads, current_read_grant, may_read_all
+from faunadb.fql.runtime.authorization import current_read_grant, may_read_all
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored, read_at
 from faunadb.fql.runtime.registry import METHODS
@@ -35,7 +35,6 @@ from faunadb.fql.runtime.state import (
     Doc,
     ReadTime,
     Runtime,
-    SetValue,
 )
 from faunadb.fql.runtime.view import Document, DocumentLookup, DocumentRows
 from faunadb.model.schema import USER_COLLECTION_MIN, IndexDefinition, IndexStatus, Path
@@ -80,38 +79,20 @@ def authorized_entries(
             yield doc, [values, doc_id]
 
 
-def report_authorized(
-    rt: Runtime,
-    operation: str,
-    source: SetValue,
-    index: IndexDefinition | None,
-    rows: Iterable[Any],
-    authorized: Callable[[Iterable[Any]], Iterator[Any]],
-) -> Iterator[Any]:
-    """Report a read and return its `authorized` rows. The others count only for an admin."""
-    if rt.exact_stats:
-        return authorized(rt.report(operation, source, index, iter(rows)))
-    return rt.report(operation, source, index, authorized(rows))
-
-
 def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> "IndexScan":
     """Return a scan of entries that cover no field."""
     return IndexScan(rt, reader, coll, at, _NO_FIELDS, ())
 
 
 class Scan:
-    """The common part of both kinds of scan. It implements `state.Scan`.
+    """The common part of both kinds of scan. It implements `state.Scan`."""
 
-    `is_counted` means that its documents count as `Runtime.own_reads`.
-    """
-
-    __slots__ = ("_base_at", "_slots", "at", "coll", "epoch", "is_counted", "reader")
+    __slots__ = ("_base_at", "_slots", "at", "coll", "epoch", "reader")
 
     def __init__(self, rt: Runtime, reader: Context, coll: int, at: int | None) -> None:
         self.epoch, self.at = rt.epoch, at
         self.reader = reader
         self.coll = coll
-        self.is_counted = counts_reads(rt, reader)
         self._base_at = rt.base_at
         self._slots: dict[str, int] = {}  # The position in `Doc.values` of each name used so far.
 
@@ -211,7 +192,6 @@ class CollectionScan(Scan):
         """Yield each document, which retains the read time `doc_at`, and its ID."""
         coll = self.coll
         view = rt.view
-        counted = self.is_counted
         for doc_id, row in self._rows:
             rt.steps_left -= ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -219,8 +199,7 @@ class CollectionScan(Scan):
             if view.bytes_read - rt.bytes_charged > FREE_READ_BYTES:
                 rt.charge_bytes_read()
             rt.reads += 1
-            rt.own_reads += counted
-            yield Doc(coll, doc_id, doc_at, rt.context, self, counted, row), doc_id
+            yield Doc(coll, doc_id, doc_at, rt.context, self, row), doc_id
 
     def load(self, rt: Runtime, doc: Doc) -> Document:  # noqa: ARG002 - part of `Scan`
         self._loaded_count += 1
@@ -272,7 +251,6 @@ class IndexScan(Scan):
         coll = self.coll
         view = rt.view
         reader = self.reader
-        counted = self.is_counted
         for doc_id, values in rows:
             rt.steps_left -= INDEX_ROW_STEPS
             if rt.steps_left < rt.checkpoint:
@@ -280,15 +258,12 @@ class IndexScan(Scan):
             if view.bytes_read - rt.bytes_charged > FREE_READ_BYTES:
                 rt.charge_bytes_read()
             rt.reads += 1
-            rt.own_reads += counted
-            yield Doc(coll, doc_id, doc_at, reader, self, counted, None, values), [values, doc_id]
+            yield Doc(coll, doc_id, doc_at, reader, self, None, values), [values, doc_id]
 
     def document(self, rt: Runtime, doc_id: int, values: list[Any], doc_at: int | None) -> Doc:
         """Return the document of one entry, and count its read. The caller has charged for it."""
-        counted = self.is_counted
         rt.reads += 1
-        rt.own_reads += counted
-        return Doc(self.coll, doc_id, doc_at, self.reader, self, counted, None, values)
+        return Doc(self.coll, doc_id, doc_at, self.reader, self, None, values)
 
     def load(self, rt: Runtime, doc: Doc) -> Document | None:
         if doc.row is None:

@@ -14,14 +14,12 @@ transaction. They are in that of a live query, whose result must follow them.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from types import NoneType
 from typing import Any
 
 from faunadb.fql.executor.scans import (
     authorized_entries,
     is_unrestricted,
-    report_authorized,
     uncovered_scan,
 )
 from faunadb.fql.executor.sets import Elements, ReverseSet, read_time
@@ -75,10 +73,10 @@ class SearchSet(SetValue):
         rows = ((doc_id, [rank, *rarities]) for rank, doc_id in (() if is_empty else matches))
         operation = "text scan" if self.terms is None else "text search"
         if not is_free:
-            read = partial(
-                authorized_entries, rt, coll=self.coll, doc_at=self.at, reader=reader, at=at
+            entries = rt.report(operation, self, definition, rows)
+            return authorized_entries(
+                rt, entries, coll=self.coll, doc_at=self.at, reader=reader, at=at
             )
-            return report_authorized(rt, operation, self, definition, rows, read)
         found = uncovered_scan(rt, reader, self.coll, at).elements(rt, rows, self.at)
         return rt.report(operation, self, definition, found)
 

@@ -60,7 +60,6 @@ from faunadb.fql.executor.scans import (
     IndexScan,
     authorized_entries,
     is_unrestricted,
-    report_authorized,
     uncovered_scan,
 )
 from faunadb.fql.executor.sorting import (
@@ -148,8 +147,8 @@ class AllSet(SetValue):
             return rt.report(operation, self, None, found)
         if (planned := rt.planner.filtered(rt, self)) is not self:
             return planned.elements(rt, after)
-        read = partial(self._authorized, rt, rows.document, reader, at)
-        return report_authorized(rt, operation, self, None, rows, read)
+        scanned = rt.report(operation, self, None, iter(rows))
+        return self._authorized(rt, rows.document, reader, at, scanned)
 
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
         if self.coll < USER_COLLECTION_MIN or (opened := self._open(rt, after)) is None:
@@ -159,7 +158,7 @@ class AllSet(SetValue):
         if not is_readable and (planned := rt.planner.filtered(rt, self)) is not self:
             return open_set(rt, planned, after, demand)
         scan = CollectionScan(rt, reader, self.coll, at, rows)
-        found = BlockScan(rt, scan, rows.blocks, self.at, demand, is_readable=is_readable)
+        found = BlockScan(rt, scan, rows.blocks, self.at, demand)
         return authorized(rt, found, scan, (self._operation, self, None), is_readable=is_readable)
 
     @property
@@ -239,10 +238,10 @@ class IndexSet(SetValue):
         elif (planned := rt.planner.filtered(rt, self)) is not self:
             found = planned.elements(rt, after)
         else:
-            read = partial(
-                authorized_entries, rt, coll=self.coll, doc_at=self.at, reader=reader, at=at
+            entries = rt.report("index", self, definition, iter(rows))
+            found = authorized_entries(
+                rt, entries, coll=self.coll, doc_at=self.at, reader=reader, at=at
             )
-            found = report_authorized(rt, "index", self, definition, rows, read)
         return found if rt.hints is None else self._recorded(rt, found)
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
@@ -267,7 +266,7 @@ class IndexSet(SetValue):
             return self.with_hints(rt, open_set(rt, planned, after, demand))
         else:
             scan = uncovered_scan(rt, reader, self.coll, at)  # A predicate judges the document.
-        found = BlockScan(rt, scan, rows.blocks, self.at, demand, is_readable=is_readable)
+        found = BlockScan(rt, scan, rows.blocks, self.at, demand)
         report = "index", self, definition
         return self.with_hints(rt, authorized(rt, found, scan, report, is_readable=is_readable))
 
@@ -285,9 +284,7 @@ class IndexSet(SetValue):
         return Observed(found, lambda column: self.on_results(rt, column.values()))
 
     def on_results(self, rt: Runtime, docs: Iterable[Doc]) -> None:
-        if rt.hints is not None and (
-            rt.exact_stats or not rt.context_for(self.author).function_role
-        ):
+        if rt.hints is not None:
             for doc in docs:
                 rt.hints.on_index_result(self, doc)
 
@@ -301,8 +298,6 @@ class IndexSet(SetValue):
 
     def is_granted(self, rt: Runtime) -> bool:
         """Return whether the terms prove a read predicate for every document of this lookup."""
-        if rt.hints is not None and not rt.exact_stats:
-            return False  # The plan would reveal whether the predicate accepts guessed terms.
         if rt.predicates is None or (index := self.definition(rt)) is None:
             return False
         return bool(rt.predicates.proves(rt, self, index, self.terms))
@@ -734,7 +729,7 @@ class OrderSet(SetValue):
             if is_finished:
                 return
         left = self.needed
-        rt.report("sort", function=(self.orderings or BY_VALUE)[0][0])
+        rt.report("sort")
         while left != 0:
             # The largest page reads one element ahead.
             count = ELEMENTS_MAX + 1 if left is None else min(left, ELEMENTS_MAX + 1)

@@ -1,8 +1,4 @@
-"""The hints that result from planning a read. `executor/hints.py` collects them for the response.
-
-Invariants: a hint describes a function or a set only if `Runtime.may_explain` allows that for its
-author. `_site` checks this.
-"""
+"""The hints that result from planning a read. `executor/hints.py` collects them."""
 
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -26,7 +22,7 @@ from faunadb.text import MESSAGE
 Base = AllSet | IndexSet | SearchSet
 
 
-def report_late_filter(rt: Runtime, hints: Hints, source: SetValue) -> None:
+def report_late_filter(hints: Hints, source: SetValue) -> None:
     """Record the cause of a read whose `where` follows another method."""
     if isinstance(source, WhereSet):
         inner = source.source
@@ -34,7 +30,7 @@ def report_late_filter(rt: Runtime, hints: Hints, source: SetValue) -> None:
             inner = inner.source if type(inner) is WhereSet else inner
         if not isinstance(inner, Base | WhereSet) and reads_database(inner):
             cause = "`where` follows a method such as `map` or `order`"
-            _report_filter(rt, hints, source, cause, [])
+            _report_filter(hints, source, cause)
 
 
 def report_scan(
@@ -42,21 +38,17 @@ def report_scan(
 ) -> None:
     """Record why `scan` may be read in full, at the call that received `functions`."""
     coll = rt.schema.collections.get(scan.coll)
-    if coll is not None and (site := _site(rt, hints, functions)) is not None:
-        hints.on_scan(scan, coll.name, cause, site)
+    if coll is not None:
+        hints.on_scan(scan, coll.name, cause, _site(hints, functions))
 
 
-def _report_filter(
-    rt: Runtime, hints: Hints, one: WhereSet, cause: str, sets: Sequence[Base]
-) -> None:
-    if type(one.function) is Lambda and (site := _site(rt, hints, [one.function, *sets])):
-        hints.on_filter(one.function, cause, site)
+def _report_filter(hints: Hints, one: WhereSet, cause: str) -> None:
+    if type(one.function) is Lambda:
+        hints.on_filter(one.function, cause, _site(hints, [one.function]))
 
 
-def _site(rt: Runtime, hints: Hints, functions: Sequence[Any]) -> Site | None:
-    """Return the place for a hint about `functions`, or None if the caller may not get one."""
-    if not all(rt.may_explain(getattr(one, "author", None)) for one in functions):
-        return None
+def _site(hints: Hints, functions: Sequence[Any]) -> Site:
+    """Return the call that received the first of `functions`, or else the whole query."""
     site = functions[0].code.site if functions and type(functions[0]) is Lambda else None
     return site or hints.site
 
@@ -91,9 +83,9 @@ class Advisor:
         """Add the hints for a read in ID order that no index serves."""
         fields = self._fields
         functions = self._functions
-        if not (role.is_open and role.is_exact) and (site := self._site([*functions, self._base])):
+        if not (role.is_open and role.is_exact):
             cause = f"No index serves the caller's read predicates on {fields.coll.name}."
-            self._hints.on_any_scan(cause, site)
+            self._hints.on_any_scan(cause, _site(self._hints, functions))
         if functions:
             self.suggest(EVERYTHING, formula.constraints, (), functions)
             cause = fields.cause or "its condition names no field"
@@ -104,9 +96,7 @@ class Advisor:
     def on_unprepared(self, cause: Unprepared, indexes: Iterable[IndexDefinition | None]) -> None:
         """Record for `stats.plans` why `indexes` were chosen with the values. None is a scan."""
         rt = self._rt
-        if rt.unprepared is None or not rt.exact_stats:
-            return
-        if self._site([*self._functions, self._base]):
+        if rt.unprepared is not None:
             for index in indexes:
                 name = "" if index is BY_ID else index_name(index)
                 rt.unprepared.setdefault((self._fields.coll.name, name), cause)
@@ -116,9 +106,8 @@ class Advisor:
         self._report_filters(f"`where` filters the results of the index {index.name}")
 
     def on_search_without_terms(self, index: IndexDefinition) -> None:
-        if site := self._site([self._base]):
-            cause = f"Neither `where` nor a role gives the terms of the index {index.name}."
-            self._hints.on_any_scan(cause, site)
+        cause = f"Neither `where` nor a role gives the terms of the index {index.name}."
+        self._hints.on_any_scan(cause, self._hints.site)
 
     def on_sort(self, cause: str, keys: Sequence[Any]) -> None:
         """Record why a whole collection is sorted in memory by the functions `keys`."""
@@ -140,12 +129,11 @@ class Advisor:
 
     def on_report_scanned(self, question: totals.Question, cause: str) -> None:
         """Add the hint for a report that was scanned. `cause` is why its totals were not used."""
-        if not (site := self._site([*question.report.functions, *self._functions, self._base])):
-            return
         if not cause and (definition := totals.missing_aggregates(question)) is not None:
             name = self._fields.coll.name
             cause = f"This report can avoid its scan if collection {name} has `{definition}`."
         if cause:
+            site = _site(self._hints, [*question.report.functions, *self._functions])
             self._hints.on_missing_aggregates(cause, site)
 
     def suggest(
@@ -160,8 +148,6 @@ class Advisor:
         Each alternative of `role` needs an index of its own.
         """
         coll = self._fields.coll
-        if not (site := self._site([*functions, *self._functions, self._base])):
-            return
         suits = self._fields.suits_new_index
         order = order if all(suits(one.path, is_term=False) for one in order) else ()
         missing = []
@@ -171,6 +157,7 @@ class Advisor:
             usable = [one for one in wanted if suits(one.path, is_term=type(one) is OneOf)]
             missing.append(missing_index(coll.indexes, usable, order))
         if text := MESSAGE.join("; ", filter(None, dict.fromkeys(missing))):
+            site = _site(self._hints, [*functions, *self._functions])
             self._hints.on_missing_index(self._base, coll.name, text, site)
 
     def _report_scan(self, cause: str, functions: Sequence[Any]) -> None:
@@ -179,7 +166,4 @@ class Advisor:
 
     def _report_filters(self, cause: str) -> None:
         for one in self._filters:
-            _report_filter(self._rt, self._hints, one, cause, [self._base])
-
-    def _site(self, functions: Sequence[Any]) -> Site | None:
-        return _site(self._rt, self._hints, functions)
+            _report_filter(self._hints, one, cause)

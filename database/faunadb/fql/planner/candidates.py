@@ -34,7 +34,6 @@ from faunadb.fql.planner.constraints import OneOf
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.operators import PlanOperators, is_plain
 from faunadb.fql.planner.reading import ById, Reading, Source
-from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.state import Runtime, SetValue
@@ -247,7 +246,6 @@ def term_values(
         if len(ids) > DISTINCT_SEEKS_MAX:
             return None
     rt.reads += len(ids)
-    rt.own_reads += len(ids) * counts_reads(rt, fields.reader)
     found = []
     for documents in rt.view.documents(coll, at=None).fetch(sorted(ids)):
         rt.charge_bytes_read()

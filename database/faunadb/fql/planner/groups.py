@@ -251,7 +251,6 @@ class _Reader:
         scan = IndexScan(rt, binding.reader, binding.base.coll, binding.at, plan.index, terms[0])
         scan.restrict_terms(terms)
         rt.reads += len(places)
-        rt.own_reads += len(places) * scan.is_counted
         column = Scanned(
             scan, block, places, binding.base.at, binding.reader, selected(terms, owners(sizes))
         )

@@ -30,7 +30,7 @@ from faunadb.fql.planner.conditions import (
 )
 from faunadb.fql.planner.constraints import UNKNOWN, Formula, any_of
 from faunadb.fql.planner.fields import Fields
-from faunadb.fql.planner.operands import Resolver, concealing
+from faunadb.fql.planner.operands import Resolver
 from faunadb.fql.planner.predicates import helper_text, syntax_of
 from faunadb.fql.runtime.authorization import Grant, as_predicate
 from faunadb.fql.runtime.calls import call_value
@@ -67,7 +67,7 @@ def membership_formula(rt: Runtime, grant: Grant, fields: Fields) -> Formula:
     def formula(code: LambdaCode) -> Formula:
         evaluator = _Evaluator(rt)
         function = syntax_of(rt, code.text())
-        found = concealing(rt, run, evaluator.call, function, [_Dependent(None, {})], {})
+        found = run(evaluator.call, function, [_Dependent(None, {})], {})
         resolver = Resolver(rt, Lambda(code, evaluator.operands), fields, run, is_role=True)
         return resolver.formula(AllOf((found, None)), has_guards=True)
 

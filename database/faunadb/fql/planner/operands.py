@@ -6,10 +6,10 @@ condition that cannot be translated is left to the predicate.
 """
 
 import math
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any, cast
+from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.member_access import get_member, global_value, is_null, resolve_callee
@@ -70,7 +70,7 @@ from faunadb.fql.syntax.simple import (
 )
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.collation import after_prefix, code_unit_key
-from faunadb.model.schema import TOKENS, Path, TermPattern
+from faunadb.model.schema import Path, TermPattern
 from faunadb.model.values import LONG_MAX, Date, Long, Ref, Time, Uuid, Value, replace_surrogates
 
 LISTED_ELEMENTS_MAX = 1000  # Of a set in a filter. Reading a larger one in advance may be wasted.
@@ -133,43 +133,6 @@ def role_formula(rt: Runtime, grant: Grant, fields: Fields) -> Formula:
     )
 
 
-class _WatchedView:
-    """A proxy for a view, which records whether anything but the documents `own` is read."""
-
-    def __init__(self, view: Any, own: Container[Ref | None]) -> None:
-        self._view = view
-        self._own = own
-        self.has_other_reads = False
-
-    def get(self, coll: int, document_id: int, *, at: int | None = None) -> Any:
-        self.has_other_reads |= Ref(coll, document_id) not in self._own
-        return self._view.get(coll, document_id, at=at)
-
-    def __getattr__(self, name: str) -> Any:
-        member = getattr(self._view, name)
-        self.has_other_reads |= callable(member)
-        return member
-
-
-def concealing(rt: Runtime, evaluate: Callable[..., Any], *args: Any) -> Any:
-    """Evaluate a part of a role on which a plan depends.
-
-    If it reads any document other than the caller's identity and token, the plans and hints of the
-    query are concealed.
-    """
-    if rt.hints is None or rt.exact_stats:
-        return evaluate(*args)
-    view = rt.view
-    token = rt.caller.token
-    watched = _WatchedView(view, (rt.caller.identity, Ref(TOKENS.id, token) if token else None))
-    rt.view = cast("Any", watched)
-    try:
-        return evaluate(*args)
-    finally:
-        rt.view = view
-        rt.hints.is_concealed |= watched.has_other_reads
-
-
 class Resolver:
     """The translation of the conditions of `function`. `run` calls code as that function runs."""
 
@@ -212,10 +175,6 @@ class Resolver:
     def _value(self, operand: Operand) -> Any:
         return self._run(evaluate_operand, self._rt, self._function, operand, operand.term)
 
-    def _compared(self, evaluate: Callable[[Operand], Any], operand: Operand) -> Any:
-        """Evaluate the operand of a comparison, whose value a plan can reveal."""
-        return concealing(self._rt, evaluate, operand) if self._is_role else evaluate(operand)
-
     def _guard(self, guard: Guard) -> Formula:
         value = self._value(guard.operand)
         if value is guard.expected:
@@ -238,11 +197,11 @@ class Resolver:
         if not (is_id or is_reference or is_plain):
             return UNKNOWN
         if relation in ("above", "below", "starts with"):
-            return self._range(path, relation, self._compared(self._value, comparison.operand))
+            return self._range(path, relation, self._value(comparison.operand))
         if relation == "is in":
-            values = self._compared(partial(self._run, self._elements), comparison.operand)
+            values = self._run(self._elements, comparison.operand)
         else:
-            values = [self._compared(self._value, comparison.operand)]
+            values = [self._value(comparison.operand)]
         if values is None:
             return fields.unusable(_UNSUPPORTED)
         self._rt.charge(len(values))
@@ -348,13 +307,10 @@ class Resolver:
         rt = self._rt
         at = self._fields.at
         at = None if at == rt.base_at else at
-        counted = rt.own_reads
         try:
             return not self._run(lambda: exists(rt, from_stored(ref, rt, at)))
         except QueryError:
             return True
-        finally:
-            rt.own_reads = counted
 
 
 def is_lookup(rt: Runtime, function: Lambda, call: Call) -> bool:

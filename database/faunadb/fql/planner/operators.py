@@ -7,7 +7,6 @@ Invariants: a reader that may not read every document gets the same documents as
 and no condition of its query is tested on a document outside its confinement.
 """
 
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import compress, count, islice, repeat
@@ -64,11 +63,6 @@ class PlanOperators:
         self._lookups = list(self._plan.lookups()) if self._plan else []
         self._is_readable = self._fields.is_free or self._is_granted()
 
-    @property
-    def _is_watched(self) -> bool:
-        """Whether plans or hints would show where hidden or old entries have ended a block."""
-        return self._rt.hints is not None and not self._rt.exact_stats
-
     def _is_granted(self) -> bool:
         """Return whether the terms of each lookup prove a read predicate."""
         rt = self._rt
@@ -87,7 +81,7 @@ class PlanOperators:
         assert isinstance(reading, ById)
         assert isinstance(base, AllSet)
         plans = [one for one in self._choice.options if isinstance(one, Plan)]
-        if base.lower is not None or base.upper is not None or self._is_watched:
+        if base.lower is not None or base.upper is not None:
             return self._race(with_base=with_scan)
         if plan is not None and is_unordered and not any(one.path.mva for one in plan.index.values):
             self._demand = self._demand if self._fields.is_free else self._demand.with_values
@@ -115,7 +109,7 @@ class PlanOperators:
         plan = self._plan
         if plan is None or reading.floor or reading.is_collated or self._fields.is_written:
             return self._race(with_base=False)
-        if self._is_watched or len(lookups := self._occupied()) != 1:
+        if len(lookups := self._occupied()) != 1:
             return self._race(with_base=False)
         traversal = reading.traversal(plan)
         base = self._source.base
@@ -141,11 +135,11 @@ class PlanOperators:
         if not (rivals and isinstance(called, Plan) and called.index is call.definition(rt)):
             found = None
         elif self._fields.is_free:
-            is_long = self._demand is not Demand.SOME and plans == rivals and not self._is_watched
+            is_long = self._demand is not Demand.SOME and plans == rivals
             reads = [_id_blocks(rt, reading, plan) for plan in plans]
             entries = open_set(rt, call, self._after, self._demand) if is_long else None
             found = entries and Paced(entries, reads)
-        elif call.lower or call.upper or rt.hints is not None:
+        elif call.lower or call.upper:
             found = None
         else:
             self._plan = called
@@ -170,7 +164,7 @@ class PlanOperators:
         entries = reading.entries(self._choice, with_base=with_base)
         rows = Rows((doc, position) for _, doc, position in entries)
         scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
-        return self._accepted(Found(rows, scan, is_readable=self._is_readable))
+        return self._accepted(Found(rows, scan))
 
     def _sorted_by_id(self, reading: ById, plans: Sequence[Plan], *, with_scan: bool) -> Operator:
         rt = self._rt
@@ -182,9 +176,7 @@ class PlanOperators:
             self._plan = None
             self._is_readable = fields.is_free
         base = self._source.base
-        return self._accepted(
-            BlockScan(rt, scan, blocks, base.at, Demand.WHOLE, is_readable=self._is_readable)
-        )
+        return self._accepted(BlockScan(rt, scan, blocks, base.at, Demand.WHOLE))
 
     # ------------------------------------------------------------ parts
 
@@ -198,7 +190,7 @@ class PlanOperators:
         rows = partial(_rows_of, self._reading, self._plan, by_code_unit=by_code_unit)
         found = [one for one in self._lookups if rows(one).first_entry() is not None]
         if len(found) == 1:
-            self._rt.report(*self._reading.operation(index), is_hidden=self._reading.is_hidden)
+            self._rt.report(*self._reading.operation(index))
         return found
 
     def _entries(
@@ -216,10 +208,7 @@ class PlanOperators:
         terms = lookup.terms
         scan = IndexScan(rt, fields.reader, fields.coll.id, fields.at, plan.index, terms)
         at = self._source.base.at
-        found = BlockScan(rt, scan, rows.blocks, at, self._demand, is_readable=self._is_readable)
-        if self._reading.is_hidden:
-            rt.report(*self._reading.operation(plan.index), is_hidden=True)
-            return found
+        found = BlockScan(rt, scan, rows.blocks, at, self._demand)
         return reported(rt, found, *self._reading.operation(plan.index))
 
     def _accepted(
@@ -233,13 +222,10 @@ class PlanOperators:
         confinement = None if self._is_readable else self._source.confinement
         for formula in (confinement, self._source.formula):
             if formula is not None and not (rest := self._beyond_plan(formula)).is_open:
-                found = Admit(found, rest, on_hidden, is_counted=self._is_readable)
+                found = Admit(found, rest, on_hidden)
         if not self._is_readable:
             scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
             found = Authorize(found, scan, on_hidden)
-        preferred = self._choice.plans(only_preferred=True) if self._reading.is_hidden else ()
-        for index in dict.fromkeys(plan.index for plan in preferred):
-            found = reported(rt, found, *self._reading.operation(index))
         return found
 
     def _beyond_plan(self, formula: Formula) -> Formula:
@@ -265,16 +251,11 @@ class PlanOperators:
 
     def _repeated_by_row(self, found: Operator) -> Operator:
         """Return `found`, the only lookup of a sort. If it gives up, that is read again by row."""
-        rt = self._rt
         start = self._start
         choice = self._choice
 
         def rest(done: int, _: Any) -> Elements:
-            elements = start(None).elements(choice, with_base=False)
-            counted = rt.own_reads
-            deque(islice(elements, done), maxlen=0)
-            rt.own_reads = counted  # Hidden entries can be the cause of this second read.
-            return elements
+            return islice(start(None).elements(choice, with_base=False), done, None)
 
         return Fallback(found, rest)
 
@@ -340,7 +321,7 @@ def _id_blocks(rt: Runtime, reading: Reading, plan: Plan) -> Iterator[list[int]]
             yield [one for one in some if one is not None] or [-1]  # An empty lookup takes a turn.
         return
     for lookup in plan.lookups():
-        counter = rt.report(*reading.operation(plan.index), repeat(0), is_hidden=reading.is_hidden)
+        counter = rt.report(*reading.operation(plan.index), repeat(0))
         rows = _rows_of(reading, plan, lookup, by_code_unit=plan.has_string_range)
         for block in rows.blocks(lambda: FIRST_TURN_ROWS):
             block.read(len(block))
@@ -352,7 +333,7 @@ def _id_blocks(rt: Runtime, reading: Reading, plan: Plan) -> Iterator[list[int]]
 
 def _scanned_blocks(rt: Runtime, reading: ById, wanted: Callable[[], int]) -> Iterator[RowBlock]:
     fields = reading.source.fields
-    counter = rt.report(*reading.operation(None), repeat(0), is_hidden=reading.is_hidden)
+    counter = rt.report(*reading.operation(None), repeat(0))
     rows = rt.view.rows(fields.coll.id, lower=reading.bounds(())[0], at=fields.at)
     sizes = (FIRST_TURN_ROWS << min(number, 6) for number in count())
     for block in rows.blocks(lambda: min(wanted(), next(sizes))):

@@ -149,7 +149,7 @@ class IndexPlanner(Planner):
             is_in_order = planned is source or goal != ANY_ORDER
         else:
             if rt.hints is not None:
-                report_late_filter(rt, rt.hints, source)
+                report_late_filter(rt.hints, source)
             return source
         if is_in_order:
             if len(self._bound) == BOUND_MAX:
@@ -191,7 +191,7 @@ class IndexPlanner(Planner):
         if rt.hints is not None:
             rt.hints.on_index_chosen(rt, (method,), source.orderings[0][0].code.site)
         if len(parts) > 1:
-            rt.report("merge", function=source.orderings[0][0])
+            rt.report("merge")
         return Merge(rt, order, source.orderings, source.at, parts)
 
     def _extreme(
@@ -252,9 +252,9 @@ class IndexPlanner(Planner):
             except totals.NeedsScan as error:
                 if index is not None:
                     cause = f"The aggregates of {index.name} were not used, because {error}."
-        reads = rt.own_reads
+        reads = rt.reads
         found = scan()
-        is_large = rt.hints is not None and rt.own_reads - reads >= LARGE_SCAN_DOCUMENTS
+        is_large = rt.hints is not None and rt.reads - reads >= LARGE_SCAN_DOCUMENTS
         if is_large and (asking := self._question(rt, source, report)) and asking[0].advisor:
             asking[0].advisor.on_report_scanned(asking[1][0], cause)
         return found
@@ -518,7 +518,7 @@ class _Selection:
         if choice is None or not plans:
             only = choice and choice.only_plan
             if self.advisor and choice is not EMPTY and not (only and only.index.unique):
-                role = self._role(rt, fields) if choice or rt.exact_stats else EVERYTHING
+                role = self._role(rt, fields)
                 constraints = self._whole_formula(source).constraints
                 self.advisor.suggest(role, constraints, order, functions)
                 self.advisor.on_sort("no complete index has its order", functions)
@@ -693,9 +693,7 @@ class _Selection:
             return role
         indexes = self._indexes_for(EVERYTHING, source.formula)
         choice = Chooser(indexes, is_in_id_order).choose(source.formula)
-        # Each write would repeat the evaluation, and memberships would conceal a caller's plans.
-        has_drawback = rt.writes or (rt.hints is not None and not rt.exact_stats)
-        if choice and (choice.finds_one_document or has_drawback):
+        if choice and (choice.finds_one_document or rt.writes):  # Each write repeats the work.
             return role
         found = self._role(rt, fields, membership_formula)
         is_narrower = found is NOTHING or any(map(_is_specific, found.walk()))

@@ -5,7 +5,7 @@ Each subclass of `Reading` is one order: that of a scan, a sort, an index or a s
 
 Invariants: which lookup leads depends on entries that the reader may not be allowed to see. Such a
 reader therefore gets exactly the readable documents that the formula admits, whichever lookup
-found them, and its plans name only the preferred lookups. Its response then reveals nothing.
+found them. Its response then reveals nothing.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
@@ -35,7 +35,7 @@ from faunadb.fql.planner.constraints import Formula, Missing, stored_value
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.merging import BELOW_NULL, SortKeys, seek_value
 from faunadb.fql.planner.racing import WON, Descending, Entry, Steps, in_order, race, union
-from faunadb.fql.runtime.authorization import counts_reads, may_read
+from faunadb.fql.runtime.authorization import may_read
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.documents import document_value, lookup_at
 from faunadb.fql.runtime.state import Doc, Runtime
@@ -126,22 +126,13 @@ class Reading:
         self._rt = rt
         self.source = source
         self._fields = source.fields
-        self._is_counted = counts_reads(rt, source.fields.reader)
-        self.is_hidden = not (source.fields.is_free or rt.exact_stats)
         self._yielded: set[int] = set()
         self._has_rivals = False
 
     def elements(self, choice: Race, *, with_base: bool) -> Elements:
         """Yield the readable documents and their positions. The base can take part in the race."""
-        found: Elements = (
-            (doc, position)
-            for _, doc, position in self.entries(choice, with_base=with_base)
-            if self._accepts(doc)
-        )
-        if self.is_hidden:
-            for index in dict.fromkeys(plan.index for plan in choice.plans(only_preferred=True)):
-                found = self._rt.report(*self.operation(index), found)
-        return found
+        entries = self.entries(choice, with_base=with_base)
+        return ((doc, position) for _, doc, position in entries if self._accepts(doc))
 
     def entries(self, choice: Race, *, with_base: bool) -> Iterator[Entry]:
         """Yield the entries of the race once each, without reading their documents."""
@@ -257,7 +248,7 @@ class Reading:
     def _counted(self, index: IndexDefinition | None, items: Iterator[Any]) -> Iterator[Any]:
         """Report a read of `index`, or a scan if it is None, and charge for its items."""
         rt = self._rt
-        for item in rt.report(*self.operation(index), items, is_hidden=self.is_hidden):
+        for item in rt.report(*self.operation(index), items):
             rt.charge(ENTRY_STEPS)
             rt.charge_bytes_read()
             yield item
@@ -273,9 +264,8 @@ class Reading:
     def _doc(self, doc_id: int, scan: Any = None, row: Any = None, values: Any = ()) -> Doc:
         """Return a document that `scan` serves. Without one, it may be missing or unreadable."""
         fields = self._fields
-        is_counted = scan is not None and self._is_counted
         at = self.source.base.at
-        return Doc(fields.coll.id, doc_id, at, fields.reader, scan, is_counted, row, values)
+        return Doc(fields.coll.id, doc_id, at, fields.reader, scan, row, values)
 
     def _scan_of(self, plan: Plan, lookup: Lookup) -> IndexScan | None:
         """Return the scan that serves the fields which the entries of `lookup` cover."""
@@ -302,7 +292,6 @@ class Reading:
         if doc.scan is not None:
             rt.charge(INDEX_ROW_STEPS - ENTRY_STEPS)
             rt.reads += 1
-            rt.own_reads += doc.counted
             return True
         if (document := self._version(doc)) is None:
             return False
@@ -468,7 +457,7 @@ class BySortKey(Reading):
     def _sorted(self, read: Ids, pace: Pace) -> Steps:
         for step in super()._sorted(read, pace):
             if step is WON:
-                self._rt.report("sort", function=self.source.base, is_hidden=self.is_hidden)
+                self._rt.report("sort")
             yield step
 
     def _entry(self, keys: tuple[Any, ...], doc: Doc) -> Entry:

@@ -190,5 +190,5 @@ def _attempt(rt: Runtime, rewritten: Callable[[], T], written: Callable[[], T]) 
 
 
 def _report(rt: Runtime, function: Lambda, cause: str) -> None:
-    if rt.hints is not None and rt.may_explain(function.author):
+    if rt.hints is not None:
         rt.hints.on_any_scan(cause, function.code.site or rt.hints.site)

@@ -23,10 +23,9 @@ TIES_MAX = 64  # A longer run of entries that sort alike is sorted by row.
 class Found(Operator):
     """The documents that `source` has found by row, as those of `scan`."""
 
-    def __init__(self, source: Operator, scan: Scan, *, is_readable: bool) -> None:
+    def __init__(self, source: Operator, scan: Scan) -> None:
         self._source = source
         self._scan = scan
-        self._is_counted = is_readable and scan.is_counted
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
         if (batch := self._source.next(rt, wanted)) is None:
@@ -36,8 +35,6 @@ class Found(Operator):
         for doc in docs:
             rt.reads += doc.version is None
             doc.scan = scan
-            doc.counted = scan.is_counted
-        rt.own_reads += len(docs) * self._is_counted
         rt.charge(len(docs) * ENTRY_STEPS)
         return Batch(Documents(docs, {scan}), batch.position)
 
@@ -67,26 +64,19 @@ class Paced(Operator):
 
 
 class Admit(Filter):
-    """The documents that a formula admits. If `is_counted`, the others count as reads so far."""
+    """The documents that a formula admits."""
 
     def __init__(
-        self,
-        source: Operator,
-        formula: Formula,
-        on_rejected: Callable[[int], None] | None,
-        *,
-        is_counted: bool,
+        self, source: Operator, formula: Formula, on_rejected: Callable[[int], None] | None
     ) -> None:
         super().__init__(source)
         self._formula = formula
         self._on_rejected = on_rejected
-        self._is_counted = is_counted
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         assert isinstance(column, Documents)
         formula = self._formula
         rt.charge(column.size)
-        self._is_counted &= next(iter(column.scans)).is_counted
         if not formula.choices and (found := self._by_column(rt, column)) is not None:
             return found
         if rt.effect_limit < READ:
@@ -113,7 +103,6 @@ class Admit(Filter):
         return found
 
     def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
-        rt.own_reads -= rejected * self._is_counted
         if self._on_rejected is not None:
             self._on_rejected(rejected)
 

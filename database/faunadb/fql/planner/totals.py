@@ -18,13 +18,11 @@ from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet
 from faunadb.fql.fsl.index_text import aggregates_text, index_text, path_text
 from faunadb.fql.planner.advice import unused_name
 from faunadb.fql.planner.constraints import EVERYTHING, Constraint, Formula, OneOf
-from faunadb.fql.planner.operands import concealing
 from faunadb.fql.planner.reading import ENTRY_STEPS, Source
 from faunadb.fql.runtime.arithmetic import narrow, to_double
-from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.comparison import sort_key
 from faunadb.fql.runtime.documents import from_stored
-from faunadb.fql.runtime.state import Context, Runtime
+from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.simple import ArrayField, FieldPath, distinct_elements
 from faunadb.model.codec import encode_value
 from faunadb.model.schema import (
@@ -145,11 +143,10 @@ def _is_granted(rt: Runtime, question: Question) -> bool:
     """Return whether the terms of each lookup in the chosen totals prove a read predicate."""
     if rt.predicates is None or (totals := choose_totals(rt, question)) is None:
         return False
-    proofs = (
+    return all(
         rt.predicates.proves(rt, question.source.base, totals, lookup)
         for lookup in product(*_leading(question, totals))
     )
-    return bool(concealing(rt, all, proofs))
 
 
 def stored_path(rt: Runtime, coll: int, function: Any) -> Path | None:
@@ -294,7 +291,7 @@ def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Itera
         for place, path in islice(enumerate(totals.terms), len(leading), None)
         if path in question.given
     ]
-    for terms, numbers in read(rt, base, fields.reader, fields.at, totals, product(*leading)):
+    for terms, numbers in read(rt, base, fields.at, totals, product(*leading)):
         if all(encode_value(terms[place]) in values for place, values in filters):
             yield terms, numbers
 
@@ -302,13 +299,11 @@ def _selected(rt: Runtime, question: Question, totals: IndexDefinition) -> Itera
 def read(
     rt: Runtime,
     base: Any,
-    reader: Context,
     at: int | None,
     totals: IndexDefinition,
     lookups: Iterable[Sequence[Value]],
 ) -> Iterator[_Total]:
     """Yield the terms and the numbers of the totals that begin with the terms of a lookup."""
-    is_counted = counts_reads(rt, reader)
     for lookup in lookups:
         rt.charge(LOOKUP_STEPS)
         found = rt.view.totals(totals, base.coll, lookup, at=at)
@@ -316,7 +311,6 @@ def read(
             rt.charge(ENTRY_STEPS + len(numbers))
             rt.charge_bytes_read()
             rt.reads += 1
-            rt.own_reads += is_counted
             yield terms, numbers
 
 

@@ -117,9 +117,6 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
         chooser = rt.context_for(past.author)
         if not rt.run_as(chooser, _may_read_version, rt, doc, document, at):
             return False
-    if not doc.counted and counts_reads(rt, context):
-        doc.counted = True
-        rt.own_reads += 1
     return True
 
 
@@ -147,11 +144,6 @@ def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
         return True
     chooser = rt.context_for(past.author)
     return rt.run_as(chooser, _collection_grant, rt, _read_action(rt, at), coll).always
-
-
-def counts_reads(rt: Runtime, reader: Context) -> bool:
-    """Return whether the reads of `reader` count as `Runtime.own_reads`."""
-    return not (reader.function_role or rt.in_predicate)
 
 
 def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:

@@ -131,7 +131,6 @@ class Doc(msgspec.Struct, eq=False, gc=False):
     - `cause` is set on a value that is missing whatever is stored, such as "deleted" on the result
       of `delete()`.
     - `author` chose the document. It is None for the result of a write or a predicate's argument.
-    - `counted` is true once the read has been added to `Runtime.own_reads`.
     - `extra` holds fields that only this value exposes, such as a newly generated secret.
     - `read_decision` caches the result of `authorization.may_read` for one caller and version.
     - `scan` found the document and has not decoded it. `row` is its encoded form, and `values` are
@@ -144,7 +143,6 @@ class Doc(msgspec.Struct, eq=False, gc=False):
     at: int | None = None
     author: "Context | None" = None
     scan: "Scan | None" = None
-    counted: bool = False
     row: Any = None
     values: Sequence[Any] = ()
     name: str | None = None
@@ -604,9 +602,8 @@ class Runtime:
     bytes_charged: int = 0
     caller: Context = field(init=False)  # The root of the tree of contexts.
     # Whether the query's cost depends only on documents that the caller may read. If not, the
-    # response reports only the documents that were read and written with the caller's own roles.
+    # response has no plans, hints or read counts. It must not affect how the query is evaluated.
     exact_stats: bool = False
-    own_reads: int = 0
     own_writes: int = 0
     # Set if the snapshot itself is in the caller's past, as for an event before its source existed.
     past_snapshot: ReadTime | None = None
@@ -662,38 +659,23 @@ class Runtime:
         finally:
             self.context = saved
 
-    def may_explain(self, author: Context | None) -> bool:
-        """Return whether hints and plans may describe the current use of a value of `author`."""
-        has_role = self.context.function_role or (author is not None and author.function_role)
-        return self.hints is not None and (
-            not has_role or self.caller.role == "admin" or self.is_explained_to_admin
-        )
-
     def report(
         self,
         operation: str,
         source: Any = None,
         index: IndexDefinition | None = None,
         elements: Iterator[T] = _NO_ELEMENTS,
-        *,
-        function: Any = None,
-        is_hidden: bool = False,
     ) -> Iterator[T]:
-        """Add a read of `source`, a set with `coll` and `author`, to the plan of the query.
+        """Add a read of `source`, a set with `coll`, to the plan of the query.
 
-        Return `elements`, its documents, which are counted if the caller asked for that. They must
-        be readable documents unless `exact_stats` is set.
-        An operation without a `source` belongs to the author of its `function`. One that
-        `is_hidden` depends on unreadable documents, and appears only in the slow-query log.
+        Return `elements`, its documents, which are counted if the caller asked for that.
         """
         coll = None if source is None else self.schema.collections.get(source.coll)
         if coll is None and source is not None:
             return elements  # A system collection.
         key = operation, "" if coll is None else coll.name, index_name(index)
         self.plan[key] = None
-        if self.hints is None or is_hidden:
-            return elements
-        if not self.may_explain(getattr(source or function, "author", None)):
+        if self.hints is None:
             return elements
         if operation == "scan":
             elements = self.hints.counting(source, elements)
@@ -706,8 +688,8 @@ class Runtime:
         return access.counting(elements)
 
     def report_rows(self, reason: str) -> None:
-        """Add to the plans that a part of the query is evaluated by row, if the caller may know."""
-        if self.explained is not None and self.exact_stats:
+        """Add to the plans that a part of the query is evaluated by row."""
+        if self.explained is not None:
             key = BY_ROW, "", reason
             self.explained.setdefault(key, Access(BY_ROW, reason=reason)).times += 1
 

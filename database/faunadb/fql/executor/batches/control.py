@@ -24,7 +24,6 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
     if rt.is_batched is not None or rt.login is not None or rt.computing or rt.redefined:
         return read(*args)
     reads = rt.reads
-    own_reads = rt.own_reads
     if (explained := rt.explained) is not None:
         explained = {key: copy(access) for key, access in explained.items()}
     rt.is_batched = True
@@ -37,7 +36,6 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
     finally:
         rt.is_batched = None
     rt.reads = rt.window_end = reads
-    rt.own_reads = own_reads
     rt.explained = explained
     if reason:
         rt.report_rows(reason)

@@ -19,7 +19,6 @@ from faunadb.fql.executor.batches.columns import Column, Places, Repeated, place
 from faunadb.fql.executor.scans import CONVERTED, IndexScan, Scan, is_unrestricted, uncovered_scan
 from faunadb.fql.runtime.authorization import (
     as_predicate,
-    counts_reads,
     current_read_grant,
     may_read,
 )
@@ -150,7 +149,7 @@ class Scanned(Documents):
                     covered = map(add, map(tuple, covered), selected(self._terms, places))
             self._values = list(map(
                 Doc, repeat(self.coll), block.ids(places), repeat(self.at), repeat(self._author),
-                repeat(scan), repeat(scan.is_counted), block.rows(places), covered,
+                repeat(scan), block.rows(places), covered,
             ))  # fmt: skip
             versions = list(block.versions(places))
             for doc, version in compress(zip(self._values, versions, strict=True), versions):
@@ -255,14 +254,8 @@ def _read(rt: Runtime, docs: list[Doc]) -> bool:
         doc.scan = doc.row = None
     found = [doc for doc in docs if doc.version is not None]
     if found and not is_unrestricted(rt, rt.context, coll, at):
-        copies = [
-            Doc(coll, doc.id, doc.at, scan=scan, counted=True, version=doc.version) for doc in found
-        ]
+        copies = [Doc(coll, doc.id, doc.at, scan=scan, version=doc.version) for doc in found]
         found = list(compress(found, readable(rt, Documents(copies, {scan}), scan, {})))
-    if counts_reads(rt, rt.context):
-        for doc in found:
-            rt.own_reads += not doc.counted
-            doc.counted = True
     for doc in found:
         doc.scan = scan
     return len(found) == len(docs)

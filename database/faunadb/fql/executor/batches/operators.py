@@ -146,12 +146,10 @@ def elements_of(rt: Runtime, operator: Operator, wanted: Wanted) -> Iterator[tup
 class BlockScan(Operator):
     """The documents in the `blocks` of `scan`, which retain the read time `at`.
 
-    Unless `is_readable`, they must pass `Authorize` before any function of the query sees them.
+    Unless the reader may read all of them, they must pass `Authorize` before a function sees them.
     """
 
-    __slots__ = (
-        "_at", "_author", "_block", "_blocks", "_is_counted", "_row_steps", "_scan", "_wanted",
-    )  # fmt: skip
+    __slots__ = ("_at", "_author", "_block", "_blocks", "_row_steps", "_scan", "_wanted")
 
     def __init__(
         self,
@@ -160,8 +158,6 @@ class BlockScan(Operator):
         blocks: Blocks,
         at: int | None,
         demand: Demand,
-        *,
-        is_readable: bool,
     ) -> None:
         is_index = type(scan) is IndexScan
         self._scan = scan
@@ -170,7 +166,6 @@ class BlockScan(Operator):
         self._block: RowBlock | None = None
         self._at = at
         self._author = scan.reader if is_index else rt.context
-        self._is_counted = is_readable and scan.is_counted
         self._row_steps = COUNTED_ENTRY_STEPS if is_index and demand is Demand.COUNT else ROW_STEPS
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
@@ -180,7 +175,6 @@ class BlockScan(Operator):
         assert block is not None
         block.read(block.read_count + column.size)
         rt.reads += column.size
-        rt.own_reads += column.size * self._is_counted
         rt.charge(column.size * self._row_steps)
         rt.charge_bytes_read()
         return Batch(column, column.position)
@@ -291,7 +285,7 @@ class Fallback(Operator):
     `rest` gets the number of elements so far, and the position of the last one or None.
     """
 
-    __slots__ = ("_count", "_last", "_own_reads", "_rest", "_source")
+    __slots__ = ("_count", "_last", "_rest", "_source")
 
     def __init__(
         self, source: Operator, rest: Callable[[int, Any], Iterator[tuple[Any, Any]]]
@@ -299,17 +293,12 @@ class Fallback(Operator):
         self._source = source
         self._rest = rest
         self._count = 0
-        self._own_reads = 0
         self._last: Batch | None = None
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        others = rt.own_reads - self._own_reads
         try:
             batch = self._source.next(rt, wanted)
-            self._own_reads = rt.own_reads - others
         except Unusual:
-            # Counting the documents that were not returned would reveal where a block has ended.
-            rt.own_reads = min(rt.own_reads, others + self._count)
             batch = self._switch().next(rt, wanted)
         if batch is not None:
             self._count += batch.column.size

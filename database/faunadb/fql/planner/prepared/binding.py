@@ -90,7 +90,7 @@ class Binding(msgspec.Struct, frozen=True):
                 return None
         index = self.plan.index
         assert index is not None
-        found = totals.read(rt, self.base, self.reader, self.at, index, lookups)
+        found = totals.read(rt, self.base, self.at, index, lookups)
         return totals.added_up(index, found, goal.field)
 
     def formula(self) -> Formula:
@@ -146,7 +146,7 @@ class Statements:
         `keys` are the functions of a sort or a report, each with the time of its set.
         Raises `NeedsScan` if `goal` is a total that no index declares.
         """
-        if rt.effect_limit < READ or rt.redefined or (rt.hints is not None and not rt.exact_stats):
+        if rt.effect_limit < READ or rt.redefined:
             return self._refuse("role")
         source, filters = _split_filters(source)
         if type(source) is not AllSet and type(source) is not IndexSet:
