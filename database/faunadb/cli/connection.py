@@ -53,6 +53,11 @@ class Connection:
         """Return a copy for another path from the secret's own database."""
         return replace(self, database=database)
 
+    def as_caller(self, scope: str) -> "Connection":
+        """Return a copy that acts as the role or the document `scope`, such as `@role/clerk`."""
+        key, *own = self.secret.split(":")
+        return replace(self, secret=":".join((key, *own[:-1], scope)))
+
     def tls_context(self) -> ssl.SSLContext | None:
         """Return the context that verifies the server, or None for a plain HTTP endpoint."""
         if not self.endpoint.startswith("https:"):
@@ -92,6 +97,11 @@ class Connection:
 
     def describe_rejection(self) -> str:
         """Return a message for a 401 response, which does not reveal its cause."""
+        if (scope := self.secret.rpartition(":")[2]).startswith(("@role/", "@doc/")):
+            return (
+                f"cannot run as {scope}: it does not exist in this database, or the secret is not "
+                "an admin secret"
+            )
         if self.database:
             return (
                 f"cannot use the database {'/'.join(self.database)}: it does not exist, or the "

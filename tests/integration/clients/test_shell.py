@@ -102,6 +102,25 @@ def test_explain_command_turns_plans_and_hints_on_and_off(endpoint):
     assert result.stderr.count("`index byA { terms [.a] }`") == 1
 
 
+def test_only_an_admin_can_explain_a_query_as_a_role(endpoint):
+    privileges = '[{ resource: "Note", actions: { read: "n => n.a == 1" } }]'
+    run(endpoint, f'Role.create({{ name: "explained", privileges: {privileges} }})')
+    secret = json.loads(run(endpoint, 'Key.create({ role: "explained" }).secret').stdout)
+    query = "--explain", "Note.all().count()"
+
+    as_role = run(endpoint, "--run-as", "@role/explained", *query)
+    own = run(endpoint, "--secret", secret, *query)
+    refused = run(endpoint, "--secret", secret, "--run-as", "@role/explained", *query)
+    run(endpoint, 'Role.byName("explained")!.delete()')
+
+    assert "plan: scan Note" in as_role.stderr
+    assert as_role.stdout == own.stdout
+    assert "plan:" not in own.stderr
+    assert "--explain --run-as" in own.stderr
+    assert "cannot run as @role/explained" in refused.stderr
+    assert "must be @role/NAME" in run(endpoint, "--run-as", "explained", "1").stderr
+
+
 def test_failed_query_shows_its_plan(endpoint):
     query = "Note.all().count(); abort(1)"
     assert "plan: scan Note" in run(endpoint, "--explain", query).stderr

@@ -1,6 +1,7 @@
 """The `shell` command, whose options and behaviour the plugin shares."""
 
 import os
+import re
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,6 +13,7 @@ from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.options import Duration, option_group
 
 INTERRUPTED = 130
+_CALLER = re.compile(r"@role/\w+|@doc/\w+/-?\d+", re.ASCII)
 
 
 @dataclass(frozen=True)
@@ -23,6 +25,7 @@ class ShellOptions:
     output_format: str | None = None
     all_pages: bool = False
     explain: bool = False
+    run_as: str | None = None
     timing: bool = False
     timeout_s: int = 120
     no_history: bool = False
@@ -30,6 +33,10 @@ class ShellOptions:
     def __post_init__(self) -> None:
         if self.query is not None and self.command is not None:
             raise click.UsageError("pass the query either as an argument or with --command")
+        if self.run_as is not None and not _CALLER.fullmatch(self.run_as):
+            raise click.UsageError(
+                f"--run-as must be @role/NAME or @doc/COLLECTION/ID, not {self.run_as!r}"
+            )
 
 
 shell_options = option_group(
@@ -50,6 +57,12 @@ shell_options = option_group(
         is_flag=True,
         help="Print the plan and the performance hints of each query. The query still runs, "
         "including its writes.",
+    ),
+    click.option(
+        "--run-as",
+        metavar="CALLER",
+        help="Run queries as a role, such as @role/clerk, or as a document, such as "
+        "@doc/Customer/1. With an admin secret, --explain then prints that caller's plans.",
     ),
     click.option(
         "--timing",
@@ -74,6 +87,8 @@ def run_shell(connection: Connection, options: ShellOptions) -> int:
 
     output_format = options.output_format or ("fql" if sys.stdout.isatty() else "json")
     query = options.command if options.query is None else options.query
+    if options.run_as is not None:
+        connection = connection.as_caller(options.run_as)
     with Session(
         connection,
         output_format,

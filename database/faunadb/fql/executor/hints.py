@@ -56,7 +56,8 @@ _GUIDE = 'See "Make queries use indexes" in the manual (docs/how-to/query-plans.
 _CONCEALED = (
     "plan_concealed - Plans, hints and read counts are not shown to this caller, because they "
     "could reveal documents that it may not read. An admin can explain the query as a role or a "
-    f"document, in the shell or the console. {_GUIDE.format(code='plan_concealed')}"
+    'document, with `faunadb shell --explain --run-as` or with "Run as" in the console. '
+    + _GUIDE.format(code="plan_concealed")
 )
 
 
