@@ -17,11 +17,7 @@ from dataclasses import dataclass, field, replace
 from types import NoneType
 from typing import Any
 
-from faunadb.fql.executor.scans import (
-    authorized_entries,
-    is_unrestricted,
-    uncovered_scan,
-)
+from faunadb.fql.executor.scans import authorized_entries, is_unrestricted, uncovered_scan
 from faunadb.fql.executor.sets import Elements, ReverseSet, read_time
 from faunadb.fql.runtime.authorization import as_on_first_page
 from faunadb.fql.runtime.display import type_name

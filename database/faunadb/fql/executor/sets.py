@@ -108,6 +108,14 @@ def read_time(rt: Runtime, pinned: int | None) -> int | None:
     return rt.base_at if rt.base_at is not None else rt.at
 
 
+def first_entry(
+    rt: Runtime, source: SetValue, index: IndexDefinition, rows: IndexRows
+) -> tuple[int, list[Any]] | None:
+    """Return the first of `rows`, and add that lookup for `source` to the plan of the query."""
+    entry = rows.first_entry()
+    return next(rt.report("index", source, index, iter([entry] if entry else ())), None)
+
+
 def charge_lookup(rt: Runtime, values: Iterable[Any]) -> None:
     """Charge for opening a lookup of `values` that the planner has chosen."""
     rt.charge(LOOKUP_STEPS + sum(map(length_hint, values)) // STEP_BYTES)
@@ -248,11 +256,11 @@ class IndexSet(SetValue):
         if rt.in_predicate or not self._is_plain(rt):
             return SetValue.first_element(self, rt)
         definition, rows, reader, at = self._open(rt, None)
-        rt.report("index", self, definition)
-        if (entry := rows.first_entry()) is None:
+        if (entry := first_entry(rt, self, definition, rows)) is None:
             return None
         scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
         (element,) = scan.elements(rt, [entry], self.at)
+        self.on_results(rt, element[:1])
         return element
 
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
@@ -289,12 +297,10 @@ class IndexSet(SetValue):
                 rt.hints.on_index_result(self, doc)
 
     def _is_plain(self, rt: Runtime) -> bool:
-        """Return whether neither a read predicate nor a hint needs to see each document."""
+        """Return whether no read predicate needs to see each document."""
         reader = rt.context_for(self.author)
         at = read_time(rt, self.at)
-        return rt.hints is None and (
-            is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
-        )
+        return is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
 
     def is_granted(self, rt: Runtime) -> bool:
         """Return whether the terms prove a read predicate for every document of this lookup."""

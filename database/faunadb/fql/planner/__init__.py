@@ -17,6 +17,7 @@
     predicates   the reads and decisions that role predicates share, and the lookups they grant
     totals       counts, sums and groups from the aggregates that an index declares
     advice       the index that a hint suggests, and the warnings about a role's indexes (pure)
+    outlines     the constraints from which a hint suggests an index, which are found without reads
     advisor      the hints that result from planning a read
     rewrites     equivalent forms of a read that an index can serve
     prepared     plans with parameters, which serve every row and later requests

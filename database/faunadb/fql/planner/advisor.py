@@ -1,4 +1,7 @@
-"""The hints that result from planning a read. `executor/hints.py` collects them."""
+"""The hints that result from planning a read. `executor/hints.py` collects them.
+
+Invariants: the advisor works on outlines (`outlines.py`), so it changes no plan and no read count.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -12,7 +15,11 @@ from faunadb.fql.planner.advice import field_list, missing_index
 from faunadb.fql.planner.choice import BY_ID, Race
 from faunadb.fql.planner.constraints import EVERYTHING, Constraint, Formula, OneOf
 from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.operands import filter_formulas, role_formula
+from faunadb.fql.planner.outlines import OutlineFields, Outliner, joined
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX
+from faunadb.fql.planner.reading import Source
+from faunadb.fql.runtime.authorization import read_grant
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Lambda, Runtime, SetValue
 from faunadb.fql.wire.plans import Unprepared, index_name
@@ -66,7 +73,11 @@ class Advisor:
         self._base = base
         self._filters = filters
         self._functions = [one.function for one in filters]
-        self._fields = fields
+        self._fields = OutlineFields(rt, fields.coll, fields.reader, fields.at)
+
+    def outline(self) -> Formula:
+        """Return the outline of the filters."""
+        return joined(filter_formulas(self._rt, self._base, self._filters, self._fields, Outliner))
 
     def on_choice(
         self, role: Formula, formula: Formula, choice: Race, *, is_confined: bool
@@ -77,9 +88,9 @@ class Advisor:
         used = {one.path for plan in choice.plans() for one in plan.used}
         unused = [one.path.parts for one in formula.constraints if one.path not in used]
         if is_confined and used and any(one in self._fields.coll.indexed_paths for one in unused):
-            self.suggest(role, formula.constraints, (), self._functions)
+            self.suggest(role, self.outline().constraints, (), self._functions)
 
-    def on_scan(self, role: Formula, formula: Formula) -> None:
+    def on_scan(self, role: Formula) -> None:
         """Add the hints for a read in ID order that no index serves."""
         fields = self._fields
         functions = self._functions
@@ -87,6 +98,7 @@ class Advisor:
             cause = f"No index serves the caller's read predicates on {fields.coll.name}."
             self._hints.on_any_scan(cause, _site(self._hints, functions))
         if functions:
+            formula = self.outline()
             self.suggest(EVERYTHING, formula.constraints, (), functions)
             cause = fields.cause or "its condition names no field"
             if not formula.is_open:
@@ -127,13 +139,17 @@ class Advisor:
         self.on_index_chosen()
         self._hints.on_totals_chosen(self._rt, source, report.method)
 
-    def on_report_scanned(self, question: totals.Question, cause: str) -> None:
+    def on_report_scanned(self, report: Report, cause: str) -> None:
         """Add the hint for a report that was scanned. `cause` is why its totals were not used."""
-        if not cause and (definition := totals.missing_aggregates(question)) is not None:
+        question = None
+        if not cause and self._fields.is_free:
+            source = Source(self._base, self._fields, self.outline())
+            question = totals.question_of(self._rt, source, report)
+        if question and (definition := totals.missing_aggregates(question)) is not None:
             name = self._fields.coll.name
             cause = f"This report can avoid its scan if collection {name} has `{definition}`."
         if cause:
-            site = _site(self._hints, [*question.report.functions, *self._functions])
+            site = _site(self._hints, [*report.functions, *self._functions])
             self._hints.on_missing_aggregates(cause, site)
 
     def suggest(
@@ -148,6 +164,8 @@ class Advisor:
         Each alternative of `role` needs an index of its own.
         """
         coll = self._fields.coll
+        if not (role.is_open and role.is_exact):
+            role = self._role_outline()
         suits = self._fields.suits_new_index
         order = order if all(suits(one.path, is_term=False) for one in order) else ()
         missing = []
@@ -159,6 +177,12 @@ class Advisor:
         if text := MESSAGE.join("; ", filter(None, dict.fromkeys(missing))):
             site = _site(self._hints, [*functions, *self._functions])
             self._hints.on_missing_index(self._base, coll.name, text, site)
+
+    def _role_outline(self) -> Formula:
+        rt = self._rt
+        fields = self._fields
+        grant = rt.run_as(fields.reader, read_grant, rt, fields.coll.id, fields.at)
+        return role_formula(rt, grant, fields, Outliner)
 
     def _report_scan(self, cause: str, functions: Sequence[Any]) -> None:
         if isinstance(self._base, AllSet):

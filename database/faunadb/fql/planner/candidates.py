@@ -27,6 +27,7 @@ from faunadb.fql.executor.sets import (
     IndexSet,
     WhereSet,
     charge_lookup,
+    first_entry,
     read_time,
 )
 from faunadb.fql.planner.choice import Plan, Race, is_in_id_order
@@ -125,16 +126,16 @@ class Lookups(SetValue):
         scan = self.scan
         index = self.index
         has_bounds = index.values and len(self.ranges[0]) > 1
-        if has_bounds or scan.backward or rt.in_predicate or rt.hints is not None:
+        if has_bounds or scan.backward or rt.in_predicate:
             return SetValue.first_element(self, rt)
-        rt.report("index", scan, index)
         at = read_time(rt, scan.at)
         charge = partial(rt.charge, ROW_STEPS) if index.values else None
         first = None
         for one in self.ranges:
             terms = one[0]
             charge_lookup(rt, terms)
-            entry = rt.view.index_rows(index, scan.coll, terms, at=at, charge=charge).first_entry()
+            rows = rt.view.index_rows(index, scan.coll, terms, at=at, charge=charge)
+            entry = first_entry(rt, scan, index, rows)
             if entry is not None and (first is None or entry[0] < first[0][0]):
                 first = entry, terms
         if first is None:

@@ -155,13 +155,13 @@ class Race(NamedTuple):
 
     options: tuple[Plan | Union, ...]
 
-    def plans(self, *, only_preferred: bool = False) -> Iterator[Plan]:
-        for option in self.options[: 1 if only_preferred else None]:
+    def plans(self) -> Iterator[Plan]:
+        for option in self.options:
             if isinstance(option, Plan):
                 yield option
             else:
                 for branch in option.branches:
-                    yield from branch.plans(only_preferred=only_preferred)
+                    yield from branch.plans()
 
     @property
     def only_plan(self) -> Plan | None:

@@ -55,9 +55,8 @@ class Fields:
         return UNKNOWN
 
     def is_usable(self, path: Path) -> bool:
-        """Return whether a constraint on `path` can lead to a lookup or to a hint."""
-        is_wanted = path.parts in self.coll.indexed_paths or self._rt.hints is not None
-        return is_wanted and self.is_stored(path)
+        """Return whether a constraint on `path` can lead to a lookup."""
+        return path.parts in self.coll.indexed_paths and self.is_stored(path)
 
     def is_stored(self, path: Path) -> bool:
         """Return whether the indexes on `path` agree with a query. It is true if there are none."""

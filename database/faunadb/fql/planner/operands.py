@@ -13,6 +13,7 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.member_access import get_member, global_value, is_null, resolve_callee
+from faunadb.fql.executor.sets import AllSet, WhereSet
 from faunadb.fql.planner.conditions import (
     AllOf,
     AnyOf,
@@ -38,7 +39,7 @@ from faunadb.fql.planner.constraints import (
     any_of,
     members_of,
 )
-from faunadb.fql.planner.fields import Fields
+from faunadb.fql.planner.fields import Fields, sees_index
 from faunadb.fql.planner.rewrites import is_listable
 from faunadb.fql.runtime.authorization import Grant, as_predicate
 from faunadb.fql.runtime.budget import STEP_BYTES
@@ -86,53 +87,6 @@ _RANGES: dict[type, tuple[Value, Value]] = {
 _UNSUPPORTED = "an index cannot answer that form of condition"
 
 
-def filter_formula(
-    rt: Runtime, function: Lambda, at: int | None, fields: Fields, *, is_alone: bool
-) -> Formula:
-    """Return the formula of a `where` function, whose set has the time `at`.
-
-    The function must see the versions and have the privileges that `fields` describes.
-    `is_alone` means that nothing else narrows the read. Only then, and only for a single
-    comparison, is a set read in advance, because the alternative is a scan.
-    """
-    resolver = Resolver(
-        rt, function, fields, partial(as_filter, rt, fields.reader, at), is_role=False
-    )
-    condition = condition_of(function.code, is_role=False)
-    resolver.lists_sets = is_alone and isinstance(condition, Comparison)
-    return resolver.formula(condition, has_guards=False)
-
-
-def as_filter(
-    rt: Runtime, reader: Context, at: int | None, action: Callable[..., Any], *args: Any
-) -> Any:
-    """Call `action` as a `where` function of a set with the time `at` runs, without a log."""
-    saved = rt.context, rt.at, rt.effect_limit, rt.hints
-    logged = len(rt.log)
-    rt.context = reader
-    rt.at = rt.base_at if at is None else at
-    rt.effect_limit = READ
-    rt.hints = None
-    try:
-        return action(*args)
-    finally:
-        rt.context, rt.at, rt.effect_limit, rt.hints = saved
-        del rt.log[logged:]
-
-
-def role_formula(rt: Runtime, grant: Grant, fields: Fields) -> Formula:
-    """Return a formula that admits every version for which a predicate of `grant` holds."""
-    if grant.always:
-        return EVERYTHING
-    run = partial(as_predicate, rt)
-    return any_of(
-        Resolver(rt, Lambda(code, []), fields, run, is_role=True).formula(
-            condition_of(code, is_role=True), has_guards=True
-        )
-        for code in grant.predicates
-    )
-
-
 class Resolver:
     """The translation of the conditions of `function`. `run` calls code as that function runs."""
 
@@ -173,7 +127,10 @@ class Resolver:
             return NOTHING if self._is_role and error.code != "stack_overflow" else UNKNOWN
 
     def _value(self, operand: Operand) -> Any:
-        return self._run(evaluate_operand, self._rt, self._function, operand, operand.term)
+        return self._run(self._evaluate, operand)
+
+    def _evaluate(self, operand: Operand) -> Any:
+        return evaluate_operand(self._rt, self._function, operand, operand.term)
 
     def _guard(self, guard: Guard) -> Formula:
         value = self._value(guard.operand)
@@ -218,19 +175,22 @@ class Resolver:
 
         A set must be read in the same `run` that created it, or it loses its privileges.
         """
-        value = evaluate_operand(self._rt, self._function, operand, operand.term)
+        value = self._evaluate(operand)
         if isinstance(value, SetValue) and (
             self._is_role or (self.lists_sets and is_listable(self._rt, value))
         ):
-            count_max = ELEMENTS_MAX if self._is_role else LISTED_ELEMENTS_MAX
-            try:
-                elements = [*islice(value.elements(self._rt, None), count_max + 1)]
-            except QueryError:
-                return None  # The predicate may find its value before the error.
-            return [item for item, _ in elements] if len(elements) <= count_max else None
+            return self._listed(value)
         if self._is_role and value is None:
             return []
         return value if type(value) is list else None
+
+    def _listed(self, source: SetValue) -> list[Any] | None:
+        count_max = ELEMENTS_MAX if self._is_role else LISTED_ELEMENTS_MAX
+        try:
+            elements = [*islice(source.elements(self._rt, None), count_max + 1)]
+        except QueryError:
+            return None  # The predicate may find its value before the error.
+        return [item for item, _ in elements] if len(elements) <= count_max else None
 
     def _range(self, path: Path, relation: Relation, value: Any) -> Formula:
         if type(value) is str:  # The key of a character can have six bytes.
@@ -311,6 +271,64 @@ class Resolver:
             return not self._run(lambda: exists(rt, from_stored(ref, rt, at)))
         except QueryError:
             return True
+
+
+def filter_formulas(
+    rt: Runtime,
+    base: Any,
+    filters: Sequence[WhereSet],
+    fields: Fields,
+    kind: type[Resolver] = Resolver,
+) -> list[Formula]:
+    """Return the formula of each of the `filters` on the set `base`.
+
+    A set is read in advance only for a single comparison on a whole collection, because the
+    alternative is then a scan.
+    """
+    is_alone = type(base) is AllSet and len(filters) == 1
+
+    def formula(one: WhereSet) -> Formula:
+        if not sees_index(rt, base, one.function, one.at):
+            return fields.unusable("its function is not a lambda, or has another time or role")
+        run = partial(as_filter, rt, fields.reader, one.at)
+        resolver = kind(rt, one.function, fields, run, is_role=False)
+        condition = condition_of(one.function.code, is_role=False)
+        resolver.lists_sets = is_alone and isinstance(condition, Comparison)
+        return resolver.formula(condition, has_guards=False)
+
+    return list(map(formula, filters))
+
+
+def as_filter(
+    rt: Runtime, reader: Context, at: int | None, action: Callable[..., Any], *args: Any
+) -> Any:
+    """Call `action` as a `where` function of a set with the time `at` runs, without a log."""
+    saved = rt.context, rt.at, rt.effect_limit, rt.hints
+    logged = len(rt.log)
+    rt.context = reader
+    rt.at = rt.base_at if at is None else at
+    rt.effect_limit = READ
+    rt.hints = None
+    try:
+        return action(*args)
+    finally:
+        rt.context, rt.at, rt.effect_limit, rt.hints = saved
+        del rt.log[logged:]
+
+
+def role_formula(
+    rt: Runtime, grant: Grant, fields: Fields, kind: type[Resolver] = Resolver
+) -> Formula:
+    """Return a formula that admits every version for which a predicate of `grant` holds."""
+    if grant.always:
+        return EVERYTHING
+    run = partial(as_predicate, rt)
+    return any_of(
+        kind(rt, Lambda(code, []), fields, run, is_role=True).formula(
+            condition_of(code, is_role=True), has_guards=True
+        )
+        for code in grant.predicates
+    )
 
 
 def is_lookup(rt: Runtime, function: Lambda, call: Call) -> bool:

@@ -82,7 +82,7 @@ from faunadb.fql.planner.merging import (
     order_of,
     seek_value,
 )
-from faunadb.fql.planner.operands import filter_formula, role_formula
+from faunadb.fql.planner.operands import filter_formulas, role_formula
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX, Binding, Statements
 from faunadb.fql.planner.prepared.plans import (
     ANY_ELEMENT,
@@ -254,13 +254,14 @@ class IndexPlanner(Planner):
                     cause = f"The aggregates of {index.name} were not used, because {error}."
         reads = rt.reads
         found = scan()
-        is_large = rt.hints is not None and rt.reads - reads >= LARGE_SCAN_DOCUMENTS
-        if is_large and (asking := self._question(rt, source, report)) and asking[0].advisor:
-            asking[0].advisor.on_report_scanned(asking[1][0], cause)
+        if rt.hints is not None and rt.reads - reads >= LARGE_SCAN_DOCUMENTS:
+            source, report = with_selector(source, report)
+            if (scanned := self._selection(rt, source)) is not None:
+                scanned.advise_totals(report, cause)
         return found
 
     def _question(
-        self, rt: Runtime, source: SetValue, report: Report, binding: Binding | None = None
+        self, rt: Runtime, source: SetValue, report: Report, binding: Binding | None
     ) -> "tuple[_Selection, list[totals.Question]] | None":
         source, report = with_selector(source, report)
         selection = self._selection(rt, source, binding)
@@ -313,7 +314,7 @@ class IndexPlanner(Planner):
         if fields.is_free:
             return EVERYTHING
         grant = rt.run_as(fields.reader, read_grant, rt, fields.coll.id, fields.at)
-        key = id(grant), derive, fields.coll.id, fields.at, rt.base_at, rt.epoch, rt.hints is None
+        key = id(grant), derive, fields.coll.id, fields.at, rt.base_at, rt.epoch
         if (found := self._roles.get(key)) is None:
             if len(self._roles) == BOUND_MAX:
                 self._roles.clear()
@@ -385,7 +386,7 @@ class _Selection:
             self._report_choice(self.advisor, choice)
             role = self._role(self._rt, self._fields)
             if choice is None:
-                self.advisor.on_scan(role, self._whole_formula(source))
+                self.advisor.on_scan(role)
             else:
                 self.advisor.on_choice(role, source.formula, choice, is_confined=is_confined)
         if choice is None:
@@ -518,9 +519,8 @@ class _Selection:
         if choice is None or not plans:
             only = choice and choice.only_plan
             if self.advisor and choice is not EMPTY and not (only and only.index.unique):
-                role = self._role(rt, fields)
-                constraints = self._whole_formula(source).constraints
-                self.advisor.suggest(role, constraints, order, functions)
+                constraints = self.advisor.outline().constraints
+                self.advisor.suggest(self._role(rt, fields), constraints, order, functions)
                 self.advisor.on_sort("no complete index has its order", functions)
             return None
         if self.advisor:
@@ -586,16 +586,25 @@ class _Selection:
 
     def questions(self, report: Report) -> list[totals.Question]:
         """Return a report on these documents in the terms of totals, or [] if that fails."""
-        self._rt.charge(len(report.aggregates))
-        is_additive = all(kind in totals.KINDS for _, kind, _ in report.aggregates)
-        if not is_additive or not (self._fields.is_free or self._fields.coll.aggregates):
-            return []
-        if not all(sees_index(self._rt, self._base, one, report.at) for one in report.functions):
+        if not self._suits_totals(report):
             return []
         question = totals.question_of(self._rt, self._source(), report)
         if question is None or self._fields.is_free:
             return [question] if question else []
         return totals.authorized(self._rt, question, partial(self._role_for, question.source))
+
+    def advise_totals(self, report: Report, cause: str) -> None:
+        """Add the hint for a report that has scanned. `cause` is why its totals were not used."""
+        if self.advisor and self._suits_totals(report):
+            self.advisor.on_report_scanned(report, cause)
+
+    def _suits_totals(self, report: Report) -> bool:
+        rt = self._rt
+        rt.charge(len(report.aggregates))
+        is_additive = all(kind in totals.KINDS for _, kind, _ in report.aggregates)
+        if not is_additive or not (self._fields.is_free or self._fields.coll.aggregates):
+            return False
+        return all(sees_index(rt, self._base, one, report.at) for one in report.functions)
 
     def terms(self, function: Any, at: int | None) -> list[Any] | None:
         """Return the results of `function` for a whole collection, if they are an index's terms."""
@@ -620,27 +629,10 @@ class _Selection:
 
     def _source(self) -> Source:
         """Return the base with a formula that admits every document which passes the filters."""
-        # Under a role, the indexes are chosen with the values, and a hint needs all conditions.
-        if self._binding is None or (self.advisor and not self._fields.is_free):
-            return Source(self._base, self._fields, self._formula())
-        return Source(self._base, self._fields, self._binding.formula())
-
-    def _whole_formula(self, source: Source) -> Formula:
-        """Return the formula for a hint. That of a prepared plan has only the indexed fields."""
-        is_prepared = self._binding is not None and self._fields.is_free
-        return self._formula() if is_prepared else source.formula
-
-    def _formula(self) -> Formula:
-        rt = self._rt
-        fields = self._fields
-        is_alone = type(self._base) is AllSet and len(self._filters) == 1
-        formulas = [
-            filter_formula(rt, one.function, one.at, fields, is_alone=is_alone)
-            if sees_index(rt, self._base, one.function, one.at)
-            else fields.unusable("its function is not a lambda, or has another time or role")
-            for one in self._filters
-        ]
-        return all_of(formulas)
+        if self._binding is not None:
+            return Source(self._base, self._fields, self._binding.formula())
+        formulas = filter_formulas(self._rt, self._base, self._filters, self._fields)
+        return Source(self._base, self._fields, all_of(formulas))
 
     def _choose(
         self, source: Source, is_ordered: Callable[[Plan], bool], *, allows_whole: bool = False

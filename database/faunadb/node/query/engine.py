@@ -283,7 +283,7 @@ class QueryEngine:
     ) -> None:
         """Evaluate an FQL query once more for its plan and hints, and discard its effects.
 
-        Hints can change the plan, and so the statistics and errors, which no client may notice.
+        Hints cost steps, which can change the statistics and errors. No client may notice that.
         """
         if not query.kind.label:
             into.evaluations += 1
