@@ -145,6 +145,22 @@ MUTATIONS = (
         test=f"{RANDOM}[0]",
     ),
     Mutation(
+        name="restricted caller gets hints",
+        file="fql/evaluate.py",
+        old="    if wants_hints and not rt.exact_stats:\n",
+        new="    if False:\n",
+        test="tests/unit/faunadb/fql/planner/test_plans.py"
+        "::test_restricted_caller_gets_no_plans_hints_or_read_counts",
+    ),
+    Mutation(
+        name="scope of a server key gets plans",
+        file="fql/auth/authenticate.py",
+        old="is_run_as = is_admin and scope",
+        new="is_run_as = scope",
+        test="tests/unit/faunadb/fql/planner/test_plans.py"
+        "::test_restricted_caller_gets_no_plans_hints_or_read_counts",
+    ),
+    Mutation(
         name="caller's lambda runs with the role of a function",
         file="fql/runtime/state.py",
         old="                self.context = self.context_for(function.author)\n",

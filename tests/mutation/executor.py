@@ -58,13 +58,6 @@ MUTATIONS = (
         test=f"{BATCHES}::test_expensive_function_writes_once",
     ),
     Mutation(
-        name="sizes of batches depend on hidden documents",
-        file=FILTERS,
-        old="while count < size and not self._has_ended:",
-        new="while not count and not self._has_ended:",
-        test=f"{BATCHES}::test_statistics_and_plans_do_not_depend_on_hidden_rows",
-    ),
-    Mutation(
         name="look-ahead of a filter may read",
         file=FILTERS,
         old="rt.effect_limit = OBSERVATION",

@@ -14,6 +14,21 @@ OMITTED = f"{ROUTES}::test_change_that_a_route_omits_has_no_event"
 
 MUTATIONS = (
     Mutation(
+        name="hint reads the operands of a filter",
+        file="fql/planner/outlines.py",
+        old="self._rt.effect_limit = PURE",
+        new="pass",
+        test=f"{PLANS}::test_suggestion_reads_no_operand",
+    ),
+    Mutation(
+        name="hints add conditions to a plan",
+        file="fql/planner/fields.py",
+        old="return path.parts in self.coll.indexed_paths and",
+        new="return (path.parts in self.coll.indexed_paths or bool(self._rt.hints)) and",
+        test="tests/unit/faunadb/fql/planner/test_plans_equal_scans.py"
+        "::test_hints_and_plans_change_neither_the_plan_nor_the_reads",
+    ),
+    Mutation(
         name="confined caller reads the index that it calls",
         file="fql/planner/choice.py",
         old="    return bool(index.terms) and not has_range and not is_foreign\n",

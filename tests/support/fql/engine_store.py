@@ -155,9 +155,11 @@ def _budget() -> Budget:
 
 
 def caller_of(who: str) -> Caller:
-    claim = decode_secret(who)
+    secret, _, scope = who.partition(":")
+    if (claim := decode_secret(secret)) is not None:
+        return Caller("", claim=claim, requested_role=scope)
     *path, role = who.split(":")
-    return Caller(role, tuple(path)) if claim is None else Caller("", claim=claim)
+    return Caller(role, tuple(path))
 
 
 def _decoded(response: QueryResponse, ts: int) -> dict[str, Any]:

@@ -12,11 +12,12 @@ from support.fql.engine_store import EngineStore
 
 
 class Work(NamedTuple):
-    """The steps of a query, the documents and the keys that it read, and its response."""
+    """The steps of a query, the documents and the keys that it read, its plan and its response."""
 
     steps: int
     documents: int
     keys: int
+    plan: tuple[tuple[str, str, str], ...]
     response: dict[str, Any]
 
 
@@ -58,7 +59,7 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         return fetch_documents(lookup, ids)
 
     def record(rt: Any, steps: int) -> Any:
-        totals.append((steps, rt.reads))
+        totals.append((steps, rt.reads, tuple(rt.plan)))
         return stats(rt, steps)
 
     with (
@@ -70,4 +71,5 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         patch.object(evaluate, "reported_stats", record),
     ):
         response = store.query(text, who, commit=False, **options)
-    return Work(*totals[-1], keys[0], response)
+    steps, documents, plan = totals[-1]
+    return Work(steps, documents, keys[0], plan, response)

@@ -203,11 +203,11 @@ def test_limited_caller_pages_through_a_transaction_without_gaps(store: Store) -
     assert list(range(12, 30, 3)) == seen
 
 
-def test_statistics_count_only_readable_documents(shared: Store) -> None:
+def test_restricted_caller_gets_no_read_counts(shared: Store) -> None:
     stats = shared.query("Note.all().count()", READER)["stats"]
     exact = shared.query("Note.all().count()", "server")["stats"]
 
-    assert (3, 0) == (stats["read_ops"], stats["storage_bytes_read"])
+    assert (0, 0) == (stats["read_ops"], stats["storage_bytes_read"])
     assert exact["read_ops"] == 4
     assert exact["storage_bytes_read"] > 0
 

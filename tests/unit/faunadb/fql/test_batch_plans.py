@@ -36,14 +36,6 @@ def test_plans_name_the_work_that_is_done_by_row(store: EngineStore, body: str) 
     assert reasons_of(store, body, "admin") == REASONS[body]
 
 
-@pytest.mark.parametrize("body", REASONS)
-def test_caller_with_a_role_gets_no_entry_by_row(store: EngineStore, body: str) -> None:
-    user = batch_data.MEMBERS.index(["current"]) + 1
-    secret = store.data(f"Token.create({{ document: U({user}) }}).secret")
-
-    assert reasons_of(store, body, secret) == []
-
-
 @pytest.mark.parametrize("earlier", ["null", "C.all().count()"])
 def test_plans_leave_out_the_attempt_in_batches(store: EngineStore, earlier: str) -> None:
     response = store.query(f"{earlier}\nT.all().map(d => log(d.n))", commit=False, explain=True)

@@ -8,7 +8,6 @@ import tracemalloc
 from collections import Counter
 from contextlib import closing, suppress
 from functools import partial
-from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -437,76 +436,16 @@ def test_time_of_a_caller_does_not_get_the_author_of_an_equal_time() -> None:
     assert ["s1", None, None] == found
 
 
-@pytest.fixture(scope="module")
-def twins() -> tuple[list[EngineStore], dict[str, str]]:
-    """Two databases in which some roles may read the same, and a secret for each role."""
-    stores = [batch_data.empty_store(), batch_data.empty_store()]
-    for store, hidden in zip(stores, ("[]", "[1, 2]"), strict=True):
-        store.data(f"""Set.sequence(0, 90).forEach(n => {{
-          let both = {{n: n / 80, s: "s", kind: 1, parent: U(1), list: [1]}}
-          T.create(Object.assign(both, {{id: 3 * n, i: 1 + n % 5 * 2, org: "a", owner: U(2)}}))
-          let others = if (n == 40 || n > 84) {hidden} else []
-          others.forEach(k => T.create(Object.assign(both, {{id: 3 * n + k, i: 4, org: "z"}})))
-        }})""")
-        roles = {"tenant": 1, "owner": 2, "member": 3, "odd": 5}
-        secrets = {
-            name: store.data(f"Token.create({{id: {user}, document: U({user})}}).secret")
-            for name, user in roles.items()
-        }
-    return stores, secrets
-
-
-@pytest.mark.sampled(5)
-@pytest.mark.parametrize("role", ["tenant", "owner", "member", "odd"])
-@pytest.mark.parametrize(
-    "source", ["T.all()", "T.byI({from: 2})", "T.byKind(1)", "T.where(.kind == 1).order(.n)"]
-)
-def test_statistics_and_plans_do_not_depend_on_hidden_rows(
-    twins: tuple[list[EngineStore], dict[str, str]], role: str, source: str
-) -> None:
-    stores, secrets = twins
-    tails = (
-        ".take(50).map(.parent).toArray().map(.n)",
-        ".count()",
-        ".take(42).map(d => U(1)!.n + C.byK(1).count()).toArray()",
-        ".where(d => d.n == 1 && d.parent.n == 1).take(8).count()",
-    )
-    for tail, explain in product(tails, (False, True)):
-        first, second = (
-            evaluate(store, source + tail, secrets[role], explain=explain)[0] for store in stores
-        )
-        assert 200 == first.http_status
-        assert (first.data, first.summary) == (second.data, second.summary), tail
-        assert json.loads(first.stats) == json.loads(second.stats), tail
-
-
-@pytest.mark.parametrize("explain", [False, True])
-def test_statistics_and_plans_do_not_depend_on_hidden_ties(explain: bool) -> None:
+def test_batch_may_hold_several_collections_and_times() -> None:
     store = batch_data.empty_store()
-    secret = store.data("Token.create({document: U(5)}).secret")
-    store.data('Set.sequence(0, 40).forEach(n => T.create({n: n, i: 1, org: "a"}))')
-    text = 'T.where(.org == "a").order(.n).map(.n).where(n => n > 9).take(25).toArray()'
-    before, _ = evaluate(store, text, secret, explain=explain)
-    store.data('Set.sequence(0, 99).forEach(n => T.create({n: 28, i: 2, org: "a"}))')
+    store.data("[1, 2].forEach(n => [T, C].forEach(c => c.create({n: n})))")
+    secret = store.data("Token.create({document: U(7)}).secret")
+    past = batch_data.time_of(store)
+    store.data("T.all().forEach(.update({n: 3}))")
+    text = "T.all().concat(%s).map(.twice?.first()).toArray()"
 
-    after, _ = evaluate(store, text, secret, explain=explain)
-
-    assert before.data == after.data
-    assert json.loads(before.stats) == json.loads(after.stats)
-
-
-def test_hints_do_not_show_how_far_a_filter_looks_ahead() -> None:
-    store = batch_data.empty_store()
-    secret = store.data("Token.create({document: U(5)}).secret")
-    store.data("Set.sequence(0, 14).forEach(n => T.create({id: 100 * n, i: 1, f: n}))")
-    texts = [
-        f"T.all().firstWhere(d => d.f == {n} || (d.f > {n} && C.where(.n == 1) != null))!.id"
-        for n in range(3, 13)
-    ]
-    before = [evaluate(store, text, secret, hints=True)[0].summary for text in texts]
-    store.data("Set.sequence(0, 140).forEach(n => T.create({id: 10 * n + 1, i: 2}))")
-
-    assert before == [evaluate(store, text, secret, hints=True)[0].summary for text in texts]
+    assert [3, 3, None, None] == store.data(text % "C.all()", secret)
+    assert [3, 3, 1, 2] == store.data(text % f"at ({past}) {{ T.all() }}", secret)
 
 
 # ---------------------------------------------------------------- scans

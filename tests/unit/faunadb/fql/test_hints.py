@@ -5,12 +5,10 @@ import pytest
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compile_query
 from faunadb.fql.evaluate import run
-from faunadb.fql.executor import hints as hints_module
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context, LogLine
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
-from faunadb.text import BoundedText
-from support.fql import batch_data
+from support.fql.engine_store import EngineStore
 from support.fql.real_store import RealStore
 
 LINK = '"Make queries use indexes" in the manual (docs/how-to/query-plans.md#'
@@ -54,13 +52,11 @@ def uncovered_field(name: str, index: str = "Book.byAuthor") -> str:
     return uncovered(f".{name} is not covered by the {index} index.")
 
 
-def log_lines(text: str, *, hints: bool = True, role: str = "admin") -> tuple[LogLine, ...]:
+def log_lines(text: str, *, hints: bool = True) -> tuple[LogLine, ...]:
     database = RealStore()
     for setup in SETUP:
         _run(database, setup, Context())
-    roles = () if role == "admin" else (role,)
-    context = Context(role="" if roles else role, roles=roles, hints=hints)
-    return _run(database, text, context)
+    return _run(database, text, Context(hints=hints))
 
 
 def _run(database: RealStore, text: str, context: Context) -> tuple[LogLine, ...]:
@@ -142,32 +138,10 @@ def test_error_summary_includes_hints() -> None:
 
 def test_role_predicates_produce_no_hints() -> None:
     """The author of the query has no control over what a predicate reads."""
-    assert () == log_lines("Book.all().first()!.id", role="reader")
+    store = EngineStore()
+    for text in SETUP:
+        store.data(text)
 
+    summary = store.query("Book(1)!.title", "@role/reader", explain=True)["summary"]
 
-def test_hints_in_stored_code_do_not_displace_those_of_a_restricted_caller(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """The function has a hint only if the hidden document refers to the caller's document."""
-    store = batch_data.empty_store()
-    body = "() => {\nT(99)?.parent?.i\nnull\n}"
-    store.data('Function.create({name: "touch", body: body, role: "server"})', body=body)
-    store.data("""let role = Role.byName("tenant")!
-        let call = {resource: "touch", actions: {call: true}}
-        role.update({privileges: role.privileges.append(call)})""")
-    store.data("[1, 2].forEach(n => T.create({id: n, org: 'a', kind: n, i: 1}))")
-    store.data("T.create({id: 99, org: 'z'})")
-    secret = store.data("Token.create({document: U(1)}).secret")
-
-    def has_hint(limit: int) -> bool:
-        monkeypatch.setattr(hints_module, "SUMMARY", BoundedText(limit))
-        response = store.query("T.byKind(2).first()\ntouch()\nT.all().count()", secret)
-        return "full_set_read" in response["summary"]
-
-    outcomes = []
-    for parent in 1, 2:
-        store.data("T(99)!.update({parent: T(parent)})", parent=parent)
-        outcomes.append([has_hint(limit) for limit in range(1, 1000, 100)])
-
-    assert {False, True} == set(outcomes[0])
-    assert outcomes[0] == outcomes[1]
+    assert "" == summary

@@ -291,7 +291,7 @@ def test_caller_with_several_roles_is_advised_of_an_index_for_each() -> None:
     for _ in range(3):
         store = store_with(f"{roles}\ncollection C {{ {'; '.join(indexes)} }}")
         store.data("U.create({ id: 1 }).id")
-        summary = store.query("C.s('x').first()", "@doc/U/1")["summary"]
+        summary = store.query("C.s('x').first()", "@doc/U/1", explain=True)["summary"]
         indexes += re.findall(r"missing_index - .* has `(.*)`", summary)
 
     assert ["index byAS { terms [.a, .s] }; index byBS { terms [.b, .s] }"] == indexes[3:]
@@ -335,7 +335,8 @@ def test_schema_commands_warn_about_a_predicate_that_cannot_narrow_a_read(
 
     assert [True] * bool(advice) == [advice in one and one in diff for one in warnings]
     if advice is not None and "searches" not in advice:
-        assert "No index serves the caller's" in store.query("C.all()", "@role/R")["summary"]
+        summary = store.query("C.all()", "@role/R", explain=True)["summary"]
+        assert "No index serves the caller's" in summary
 
 
 def test_no_index_is_suggested_for_a_path_through_a_reference() -> None:

@@ -2,6 +2,7 @@
 
 import json
 import re
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +10,9 @@ import pytest
 
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.requests import FeedRequest, Fql, Query
+from support.fql import tenants
 from support.fql.engine_store import EngineStore, caller_of
+from support.fql.work import measure
 from support.importing import tagged
 from support.yaml_text import load_yaml
 
@@ -194,7 +197,7 @@ def test_index_is_not_used_while_a_readable_document_is_irregular(fields: str, t
     store.data(create.replace("['a']", "['a' + id]").replace("'banana'", "'banana' + id"))
 
     assert "scan" in [plan["operation"] for plan in plans(store, text)]
-    assert ["index"] == [plan["operation"] for plan in plans(store, text, key_for(store, "Even"))]
+    assert ["index"] == [plan["operation"] for plan in plans(store, text, "@role/Even")]
     assert 2 == store.data("C.byY().count()")
     store.data("C.all().forEach(.delete())")
     assert ["index"] == [plan["operation"] for plan in plans(store, text)]
@@ -236,12 +239,26 @@ def test_plans_are_absent_unless_requested(store: EngineStore) -> None:
     assert "plans" not in store.query("T.all()")["stats"]
 
 
-def test_limited_caller_sees_only_its_own_reads(store: EngineStore) -> None:
-    text = "T.where(.a == 'x').count() + hidden()"
-    response = store.query(text, key_for(store, "Even"), explain=True)
-    expected = {"operation": "index", "collection": "T", "index": "byA", "times": 1, "documents": 5}
-    assert [expected] == response["stats"]["plans"]
-    assert "secret" not in response["summary"]
+@pytest.mark.parametrize("end", ["", "; abort(1)"])
+@pytest.mark.parametrize("option", ["hints", "explain"])
+def test_restricted_caller_gets_no_plans_hints_or_read_counts(
+    store: EngineStore, option: str, end: str
+) -> None:
+    of_server = f"{key_for(store, 'server')}:@doc/Parent/1"
+    callers = {
+        key_for(store, "Even"): "T.where(.z == 1).count() + hidden()",
+        store.data("Token.create({ document: Parent(1) }).secret"): "T.where(.z == 1).first()",
+        of_server: "T.where(.z == 1).first()",
+        "server": "T.where(.z == 1).count(); Function.create({ name: 'f', body: '() => 1' })",
+    }
+    for secret, text in callers.items():
+        run = partial(store.query, text + end, secret, commit=False, hints=False)
+        response = run(**{option: True})
+
+        assert ["plan_concealed"] == re.findall(r"performance_hint: (\w+)", response["summary"])
+        assert "plans" not in response["stats"]
+        assert 0 == response["stats"]["read_ops"]
+        assert "performance_hint" not in run()["summary"]
 
 
 def test_admin_sees_the_real_work_of_the_role_that_it_runs_as(store: EngineStore) -> None:
@@ -250,12 +267,23 @@ def test_admin_sees_the_real_work_of_the_role_that_it_runs_as(store: EngineStore
 
     assert [10] == [plan["documents"] for plan in stats["plans"]]
     assert stats["read_ops"] >= 10
-    assert 5 == store.query(text, "@role/Even")["stats"]["read_ops"]
+    assert 0 == store.query(text, "@role/Even")["stats"]["read_ops"]
 
 
-@pytest.mark.parametrize("operand", ["1", "null"])
-def test_set_from_a_function_with_a_role_is_not_explained(store: EngineStore, operand: str) -> None:
-    assert [] == plans(store, f"lazy({operand}).first()", key_for(store, "Even"))
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("role", tenants.ROLES)
+def test_admin_sees_the_plan_that_a_token_runs(role: str) -> None:
+    store, secret = tenants.database(role, 40)
+    for text in (*tenants.QUERIES, *tenants.EXACT_LOOKUPS):
+        own = measure(store, text, secret, hints=False)
+        explained = measure(store, text, "@doc/User/1", explain=True)
+        shown = [one for one in explained.response["stats"]["plans"] if "reason" not in one]
+
+        assert own.plan == explained.plan, text
+        assert own.documents == explained.response["stats"]["read_ops"], text
+        assert {one.get("index", "") for one in shown if one.get("collection") == "Note"} == {
+            index for _, collection, index in own.plan if collection == "Note"
+        }, text
 
 
 @pytest.mark.parametrize(
@@ -297,16 +325,23 @@ def test_suggestion_omits_substrings_and_fields_of_references(
     assert expected == re.findall(r"`index \w+ { (.*) }`", store.query(text)["summary"])
 
 
-def test_hidden_document_does_not_change_a_suggestion() -> None:
-    store = store_with(
-        "collection C {}\nrole R { privileges C { read { predicate (d => d.ok) } } }"
-    )
-    store.data("C.create({ id: 2, ok: true, tags: ['x'] })")
-    before = store.query("C.where(.tags.includes('x'))", "@role/R")
-    store.data("C.create({ id: 1, ok: false, tags: 'x' })")
-    after = store.query("C.where(.tags.includes('x'))", "@role/R")
-    assert "mva(.tags)" in after["summary"]
-    assert (before["summary"], before["stats"]) == (after["summary"], after["stats"])
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        (".a == other.a", "terms [.a]"),
+        (".a == other", "terms [.a]"),
+        ("d => other.list.includes(d.a)", "terms [.a]"),
+        (".n > 0 && .n < other.n", "values [.n]"),
+    ],
+)
+def test_suggestion_reads_no_operand(condition: str, expected: str) -> None:
+    store = store_with("collection C {}\ncollection R {}")
+    store.data("R.create({ id: 1, a: 1, n: 2, list: [1] })")
+
+    response = store.query(f"let other = R(1); C.where({condition})")
+
+    assert [expected] == re.findall(r"`index \w+ { (.*) }`", response["summary"])
+    assert 0 == response["stats"]["read_ops"]
 
 
 def store_with_operand(operand: str) -> tuple[EngineStore, str]:
@@ -348,12 +383,6 @@ def test_plans_and_hints_do_not_reveal_what_a_predicate_reads(operand: str, meth
     assert wrong["summary"].replace("n = 6", "n = 7") == right["summary"]
     assert wrong["stats"] == right["stats"]
     assert plans(store, f"C.where(.a == 7).{method}", "@doc/User/1")
-
-
-@pytest.mark.parametrize("field", ["code", "setting"])
-def test_predicate_that_reads_only_the_identity_is_explained(field: str) -> None:
-    store, secret = store_with_operand(f"Query.identity()!.{field}")
-    assert plans(store, "C.all().count()", secret)
 
 
 def test_hints_link_to_sections_of_the_manual(store: EngineStore) -> None:

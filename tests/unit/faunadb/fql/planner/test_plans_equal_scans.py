@@ -2,6 +2,7 @@
 
 Schemas, documents, roles and queries are random. The only accepted difference is that an error of
 the plain scan disappears. A write that changes the result of a planned query must conflict with it.
+Asking for hints or plans changes neither the plan nor the reads.
 """
 
 import json
@@ -15,6 +16,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
 from faunadb.fql import evaluate
 from faunadb.fql.executor.search import SearchSet
@@ -27,6 +29,7 @@ from faunadb.store.writes.effects import conflicts
 from support.effort import IS_SMALL, seeds
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
+from support.fql.work import measure
 
 LONG = "m" * 300  # Index keys hold only the beginning of this string.
 FAMILIES = [
@@ -287,6 +290,22 @@ class Scenario:
             assert planned["status"] < 500
             self.outcomes["all"] += 1
 
+    def check_hints(self) -> None:
+        """Run a query without hints, with them and with its plans. Some operands read documents."""
+        rng, store = self.rng, self.store
+        operand = rng.choice(["box.v", "R(1)?.x", "held?.x"])
+        text = "let held = R(1)\n" + self.query().replace("box.v", operand)
+        who = rng.choice(READERS)
+        found = []
+        with store.as_worker() if rng.random() < 0.6 else nullcontext():
+            store.query("null", who, commit=False)  # The authentication is now cached.
+            now_us = store.now_us
+            for hints, explain in ((False, False), (True, False), (False, True)):
+                store.now_us = now_us
+                work = measure(store, text, who, hints=hints, explain=explain)
+                found.append((work.plan, work.documents, work.response["data"]))
+        assert [found[0]] * 3 == found, (who, text, self.named)
+
     def check_conflicts(self) -> None:
         """Commit a small write after some queries have been evaluated as long writes are."""
         store, rng = self.store, self.rng
@@ -340,6 +359,17 @@ def small_batches() -> Iterator[None]:
         patch.object(merging, "RUN_MAX", 5),
     ):
         yield
+
+
+@pytest.fixture(autouse=True)
+def true_read_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Report the reads of every caller, so that those of plans and scans can be compared."""
+    reported = evaluate.reported_stats
+
+    def with_reads(rt: Any, steps: int) -> evaluate.Stats:
+        return replace(reported(rt, steps), read_ops=rt.reads)
+
+    monkeypatch.setattr(evaluate, "reported_stats", with_reads)
 
 
 @pytest.fixture(autouse=True)
@@ -401,3 +431,13 @@ def test_planned_queries_equal_plain_scans() -> None:
             "migrated",
         }
         assert expected <= set(+outcomes), outcomes
+
+
+@pytest.mark.generated
+@pytest.mark.parametrize("seed", seeds(3, 12, 100))
+def test_hints_and_plans_change_neither_the_plan_nor_the_reads(seed: int) -> None:
+    scenario = Scenario(seed, Counter())
+    scenario.write(20)
+    scenario.define()
+    for _ in range(25):
+        scenario.check_hints()

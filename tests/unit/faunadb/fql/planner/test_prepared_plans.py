@@ -445,14 +445,6 @@ def test_plan_names_the_cause_if_it_is_not_prepared(
     assert {cause} == causes(store, text, who)
 
 
-def test_restricted_caller_gets_no_cause_and_no_prepared_plan_in_its_plans() -> None:
-    store = new_store()
-    secret = store.data("Token.create({ document: Owner(1) }).secret")
-
-    with patch.object(binding, "plan_for", side_effect=AssertionError):
-        assert {None} == causes(store, "[null, 'p'].map(x => C.where(.a == x).first())", secret)
-
-
 @pytest.mark.parametrize("who", ["admin", "@doc/Owner/1"])
 def test_hints_are_those_of_planning_with_the_values(store: EngineStore, who: str) -> None:
     sources = [*SETS, "C.where(.other == 1)", "C.where(.a == x && .other == 1)", "C.all()"]
