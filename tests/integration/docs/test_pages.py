@@ -476,11 +476,11 @@ def test_backup_encryption_guide(tmp_path: Path) -> None:
 
 
 def test_query_plans_guide(tmp_path: Path) -> None:
-    """The suggested index replaces the scan and the sort."""
+    """The suggested index replaces the scan and the sort, and then serves a role's predicate."""
     output = run_page("how-to/query-plans.md", tmp_path)
 
     plans = re.findall(r"^plan: ([\w .]*\w)", output, re.MULTILINE)
-    assert ["sort", "scan Book", "index Book.byYear"] == plans
+    assert ["sort", "scan Book", "index Book.byYear", "index Book.byYear"] == plans
     assert 1 == output.count("`index byYear { values [.year] }`")
     assert '"plans":[{"operation":"index","collection":"Book","index":"byYear"' in output
 
