@@ -8,6 +8,7 @@ the query on a worker with a large stack.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -90,7 +91,30 @@ def run(
     Raises `QueryError`, with the lines logged so far in its `log` attribute. Raises
     `InvalidRequest` if a variable refers to a module or definition that does not exist, and
     `OverBudget` or `LoginOverBudget` if a budget runs out.
+
+    A query that has read ahead and exceeds a worker's budget is evaluated again without a surplus,
+    so that only the rows that it needs can make it fail.
     """
+    attempt = partial(_attempt, program, arguments, view, context, budget, variables)
+    try:
+        return attempt(explain=explain, is_repeated=False)
+    except OverBudget:
+        if not (budget.deep and budget.has_read_ahead):
+            raise
+    return attempt(explain=explain, is_repeated=True)
+
+
+def _attempt(
+    program: Program,
+    arguments: Sequence[Any],
+    view: View,
+    context: Context,
+    budget: Budget,
+    variables: Mapping[str, Any] | None,
+    *,
+    explain: bool,
+    is_repeated: bool,
+) -> EvaluationResult:
     compiler = within_budget(program.compiler, budget)
     rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
     rt.predicates = PredicateCache()
@@ -103,6 +127,10 @@ def run(
     elif program.read_only:
         rt.effect_limit = READ
         rt.effect_scope = "a query that is proven to be read-only"
+    if is_repeated:
+        rt.bytes_charged = rt.view.bytes_read
+    else:
+        rt.may_read_ahead = rt.effect_limit == READ and budget.login is None
     if explain:
         rt.explained = {}
         rt.unprepared = {}
@@ -129,6 +157,7 @@ def run(
     finally:
         del rt.planner
         budget.has_plan = bool(rt.plan)
+        budget.has_read_ahead = rt.has_read_ahead
         if budget.sample and rt.plan and rt.hints:
             budget.sample.plan = plan_text(rt.plan)[:SAMPLE_CHARACTERS_MAX]
             budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]

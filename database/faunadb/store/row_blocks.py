@@ -2,12 +2,11 @@
 
 These classes implement `RowBlock` of `fql/runtime/view.py`.
 
-Invariants: looking at a block has no effect. Only `read` adds rows to the read set and to the bytes
-that the query has read.
+Invariants: fetching a block has no effect. `read` adds its rows to the read set and to the bytes
+that the query has read, and the document of an index entry is added when it is looked up.
 """
 
 import struct
-from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import compress, filterfalse, islice, repeat
@@ -26,7 +25,6 @@ from faunadb.store.keyspace.blocks import (
     LiveBlock,
     Record,
     TaggedBlock,
-    key_of,
     live_block,
     newest_blocks,
     prefix_of,
@@ -294,11 +292,6 @@ class DocumentLookup:
             record = partial(self._record_part, block.keys)
             yield DocumentBlock(block, record, self._counter, self._decoder)
 
-    def record(self, rows: Iterable[Pair], size_bytes: int) -> None:
-        """Add some results of `find` to the read set, and their size to the bytes that are read."""
-        self._counter.bytes_read += size_bytes
-        self._record(map(prefix_of, map(key_of, rows)))
-
     def _prefixes(self, ids: Sequence[int]) -> list[bytes]:
         return list(map(self._head.__add__, map(_pack_id, ids)))
 
@@ -362,8 +355,8 @@ class EntryBlock:
     """
 
     __slots__ = (
-        "_block", "_counter", "_documents", "_fields", "_meter", "_parts", "_record", "_rows",
-        "_sizes", "_unread", "_values", "read_count",
+        "_block", "_counter", "_fields", "_meter", "_parts", "_record", "_rows", "_size_bytes",
+        "_values", "read_count",
     )  # fmt: skip
 
     def __init__(
@@ -374,13 +367,11 @@ class EntryBlock:
         self._counter = counter
         self._meter = meter
         self._values: list[list[Value]] = []
-        self._documents: DocumentLookup | None = None
-        # The documents that have been looked up, and their rows, sizes and fields by place.
+        # The documents that have been looked up, and their rows and fields by place.
         self._parts: list[tuple[Sequence[int], DocumentBlock]] = []
         self._rows: dict[int, Any] = {}
-        self._sizes: dict[int, int] = {}
         self._fields: dict[str, dict[int, Value]] = {}
-        self._unread: list[int] = []  # The places of those that are not in the read set yet.
+        self._size_bytes = 0  # Of those documents.
         self.read_count = 0
 
     def __len__(self) -> int:
@@ -416,23 +407,21 @@ class EntryBlock:
         return list(map(known.__getitem__, places))
 
     def _look_up(self, documents: DocumentLookup, places: list[int]) -> bool:
-        """Find the documents at `places`. Return False if they are too large for one block."""
-        self._documents = documents
-        size_bytes = sum(self._sizes.values())
+        """Read the documents at `places`. Return False if they are too large for one block."""
+        size_bytes = self._size_bytes
         parts = []
         for part in documents.find(self.ids(places)):
             if (size_bytes := size_bytes + sum(part.sizes)) > DECODED_BLOCK_BYTES_MAX:
                 return False
             parts.append(part)
         assert sum(map(len, parts)) == len(places), "each live entry has a document"
-        self._unread += places
+        self._size_bytes = size_bytes
         for part in parts:
             found = places[: len(part)]
             places = places[len(part) :]
             self._parts.append((found, part))
             self._rows.update(zip(found, part.rows(range(len(found))), strict=True))
-            self._sizes.update(zip(found, part.sizes, strict=True))
-        self._read_documents()
+            part.read(len(part))
         return True
 
     def read(self, end: int) -> None:
@@ -443,15 +432,3 @@ class EntryBlock:
             self._counter.bytes_read += sum(map(len, parts)) - (end - start) * keys.SUFFIX_BYTES
         if self._record is not None:
             self._record(start, end)
-        if self._unread:
-            self._read_documents()
-
-    def _read_documents(self) -> None:
-        """Add the documents that have been looked up for entries that are read to the read set."""
-        assert self._documents is not None
-        places = sorted(self._unread)
-        count = bisect_left(places, self.read_count)
-        self._unread = places[count:]
-        del places[count:]
-        size_bytes = sum(map(self._sizes.__getitem__, places))
-        self._documents.record(map(self._rows.__getitem__, places), size_bytes)

@@ -48,7 +48,7 @@ from faunadb.store.row_blocks import (
 from faunadb.store.writes.buffer import Buffer
 
 LiveBlocksOf = Callable[[int], LiveBlocks | None]  # `Buffer.live_blocks` for the range of a scan.
-Wanted = Callable[[], int]  # It returns how many more rows the consumer is certain to take.
+Wanted = Callable[[], int]  # It returns how many more rows the consumer wants.
 
 
 class DocumentRows:

@@ -22,7 +22,7 @@ from support.fql.scan_data import evaluate
 _SIZES = (
     (control, "BATCH_ROWS", (1, 2, 7, 512, 512)),
     (control, "BATCH_ROWS_MIN", (1, 1, 3)),
-    (filters, "LOOK_AHEAD_FROM_ROWS", (1, 2, 16)),
+    (filters, "AHEAD_ROW_STEPS", (0, 256, 256)),
     (subqueries, "SETS_MAX", (2, 64)),
     (groups, "ENTRIES_MAX", (2, 64)),
     (row_blocks, "DECODER_FROM_ROWS", (0, 5, 64)),

@@ -7,7 +7,13 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.batches.calls import mapped
 from faunadb.fql.executor.batches.columns import Column, Repeated
 from faunadb.fql.executor.batches.control import batched
-from faunadb.fql.executor.batches.operators import Demand, Operator, batches_of, open_set
+from faunadb.fql.executor.batches.operators import (
+    Demand,
+    Operator,
+    batches_of,
+    first_from,
+    open_set,
+)
 from faunadb.fql.executor.sets import (
     ConcatSet,
     DistinctSet,
@@ -102,9 +108,11 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
     items, position = _first(rt, matches, size)
     if len(items) < size:
         return items, None
-    matches.rows_max = _end_of_batch(max(size, WHERE_BATCH_MIN), matches.row_count)
-    has_more = matches.next(rt, 1) is not None or (
-        matches.row_count == matches.rows_max and matches.source.next(rt, 1) is not None
+    end = matches.rows_max = _end_of_batch(max(size, WHERE_BATCH_MIN), matches.last_row)
+    has_more = (
+        first_from(rt, matches) is not None
+        or matches.row_count > end
+        or (matches.row_count == end and first_from(rt, matches.source) is not None)
     )
     return items, position if has_more else None
 

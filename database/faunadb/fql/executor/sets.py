@@ -38,7 +38,7 @@ from faunadb.fql.executor.aggregates import (
     aggregate_groups,
 )
 from faunadb.fql.executor.batches.control import batched
-from faunadb.fql.executor.batches.filters import Where, authorized, open_for_function
+from faunadb.fql.executor.batches.filters import Equal, Where, authorized, open_for_function
 from faunadb.fql.executor.batches.operators import (
     BlockScan,
     Chain,
@@ -53,6 +53,7 @@ from faunadb.fql.executor.batches.operators import (
     Wanted,
     batches_of,
     evaluated,
+    first_from,
     open_set,
 )
 from faunadb.fql.executor.scans import (
@@ -80,6 +81,7 @@ from faunadb.fql.executor.sorting import (
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
 from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, ROW_STEPS, STEP_BYTES
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback
+from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
@@ -97,7 +99,6 @@ from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows
 from faunadb.model.schema import USER_COLLECTION_MIN, Bound, IndexDefinition
 
 LOOKUP_STEPS = 5  # Opening one of the index lookups of a plan.
-SPARSE_ROWS = 24  # A filter by row that rejects this many consecutive rows continues in batches.
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -413,60 +414,27 @@ class WhereSet(SetValue):
         planned = rt.planner.filtered(rt, self)
         if planned is not self:
             return planned.elements(rt, after)
-        scan = self.source
-        may_batch = (
-            type(scan) is AllSet
-            and not (rt.is_batched is False or rt.in_predicate or self._is_written(rt))
-            and is_unrestricted(rt, rt.context_for(scan.author), scan.coll, read_time(rt, scan.at))
-        )
-        return self._matches(rt, after, may_batch=may_batch)
+        return self._matches(rt, after)
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
         planned = rt.planner.filtered(rt, self)
         if planned is not self:
             return planned.first_element(rt)
-        if self._is_written(rt):
-            return next(self._matches(rt, None, may_batch=False), None)
-        return batched(rt, self._first_match, rt)
+        if not rt.may_read_ahead:  # Batches of one row are slower than the plain evaluator.
+            return next(self._matches(rt, None), None)
+        return batched(rt, lambda: first_from(rt, self.matches(rt, None, Demand.SOME)))
 
-    def _is_written(self, rt: Runtime) -> bool:
-        """Return whether the query has written to the source, in which no filter can look ahead."""
-        return ("documents", getattr(self.source, "coll", 0)) in rt.changed
-
-    def _first_match(self, rt: Runtime) -> tuple[Any, Any] | None:
-        batch = self.matches(rt, None, Demand.SOME).next(rt, 1)
-        return None if batch is None else (*batch.column.values(), batch.position(0))
-
-    def _matches(self, rt: Runtime, after: Any, *, may_batch: bool) -> Elements:
+    def _matches(self, rt: Runtime, after: Any) -> Elements:
         function = self.function
         at = self.at
-        rejected = 0
         for element in self.source.elements(rt, after):
             found = call_set_callback(rt, function, (element[0],), at)
             if found is True:
-                rejected = 0
                 yield element
             elif found is not False and found is not None:
                 raise add_callback_frame(type_mismatch("Boolean", type_name(found)), function)
             elif rt.hints is not None:
                 rt.hints.on_rejection(function)
-            elif may_batch and (rejected := rejected + 1) == SPARSE_ROWS:
-                break
-        else:
-            return
-        yield from self._sparse_matches(rt, element[1])
-
-    def _sparse_matches(self, rt: Runtime, after: Any) -> Elements:
-        """Find each match in batches, and continue by row if that fails or many rows match."""
-        matches = batched(rt, self.matches, rt, after, Demand.SOME)
-        count = 0
-        while batch := batched(rt, lambda: bool(rt.is_batched) and matches.next(rt, 1)):
-            after = batch.position(0)
-            yield batch.column.values()[0], after
-            if (count := count + 1) > SPARSE_ROWS + matches.row_count // SPARSE_ROWS:
-                break
-        if batch is not None:
-            yield from self._matches(rt, after, may_batch=False)
 
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
         planned = rt.planner.filtered(rt, self)
@@ -493,6 +461,11 @@ class MapSet(SetValue):
     def elements(self, rt: Runtime, after: Any) -> Elements:
         for value, position in self.source.elements(rt, after):
             yield call_set_callback(rt, self.function, (value,), self.at), position
+
+    def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
+        if (element := self.source.first_element(rt)) is None:
+            return None
+        return call_set_callback(rt, self.function, element[:1], self.at), element[1]
 
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
         return Map(open_for_function(rt, self.source, after, demand), self.function, self.at)
@@ -849,6 +822,17 @@ def _count(rt: Runtime, source: SetValue) -> int:
         rt.charge(batch.column.size >> 3)
         count += batch.column.size
     return count
+
+
+def contains(rt: Runtime, source: SetValue, value: Any) -> bool:
+    """Return whether an element is equal to `value`."""
+
+    def search() -> bool:
+        if not (rt.is_batched and rt.may_read_ahead):
+            return any(structurally_equal(rt, item, value) for item in iterate(rt, source))
+        return first_from(rt, Equal(open_set(rt, source, None, Demand.SOME), value)) is not None
+
+    return batched(rt, search) if rt.may_read_ahead else search()
 
 
 def _too_many_elements(remedy: str) -> QueryError:

@@ -20,6 +20,7 @@ from faunadb.fql.executor.batches.operators import (
     Unusual,
     Wanted,
     elements_of,
+    first_from,
     open_set,
 )
 from faunadb.fql.executor.sets import ConcatSet, FlatMapSet, OrderSet, WhereSet
@@ -232,8 +233,8 @@ class Merge:
         found = open_set(rt, source, None, demand.with_values)
         offset = 0
         if after is not None:
-            first = found.next(rt, 1)
-            if first is None or first.position(0) != (as_tuples(after[1]), after[2]):
+            first = first_from(rt, found)
+            if first is None or first[1] != (as_tuples(after[1]), after[2]):
                 return None
             offset = after[0]
         return Numbered(found, lambda number, position: [offset + number, *position])

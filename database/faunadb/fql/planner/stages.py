@@ -14,7 +14,7 @@ from faunadb.fql.planner.constraints import Formula, OneOf, member_key
 from faunadb.fql.planner.fields import is_derived
 from faunadb.fql.planner.merging import SortKeys
 from faunadb.fql.planner.reading import ENTRY_STEPS, Traversal
-from faunadb.fql.runtime.state import READ, Doc, NeedsRows, Runtime
+from faunadb.fql.runtime.state import Doc, Runtime
 
 FIRST_TURN_ROWS = 8  # The entries that a plan reads in its first turn of a race.
 TIES_MAX = 64  # A longer run of entries that sort alike is sorted by row.
@@ -79,8 +79,6 @@ class Admit(Filter):
         rt.charge(column.size)
         if not formula.choices and (found := self._by_column(rt, column)) is not None:
             return found
-        if rt.effect_limit < READ:
-            raise NeedsRows
         return list(map(formula.admits, column.versions(rt)))
 
     def _by_column(self, rt: Runtime, documents: Documents) -> list[bool] | None:
@@ -129,13 +127,6 @@ class InOrder(Operator):
         assert isinstance(column, Scanned)
         self._tie_keys(column.covered())
         return Batch(column, lambda place: self._position(*position(place)))
-
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        if not self._how.has_ties_in_order or (column := self._source.peek(rt, count)) is None:
-            return None
-        assert isinstance(column, Scanned)
-        self._tie_keys(column.covered())
-        return column
 
     def _with_sorted_ties(self, rt: Runtime, wanted: int) -> Batch | None:
         ready = self._ready

@@ -615,6 +615,8 @@ class Runtime:
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     # True during a read in batches, False while the plain evaluator repeats one, and else None.
     is_batched: bool | None = None
+    may_read_ahead: bool = False  # A filter may read more rows than the query needs.
+    has_read_ahead: bool = False
     window_end: int = 0  # The value of `reads` at which `window_bytes` starts again.
     window_bytes: int = 0  # See `WINDOW_BYTES_MAX`.
     in_predicate: bool = False  # True while a role predicate runs.

@@ -109,8 +109,8 @@ class DocumentRows(Protocol):
     def blocks(self, wanted: Callable[[], int], /) -> Iterator[DocumentBlock]:
         """Consume the scan in blocks. Each must be read to its end before the next is requested.
 
-        `wanted` returns how many more rows the consumer is certain to take. A scan that cannot
-        look ahead, as after a write to its range, reads each block at once, and no more than that.
+        `wanted` returns how many more rows the consumer wants. A scan that cannot fetch rows
+        without reading them, as after a write to its range, has no more than that in a block.
         """
         ...
 

@@ -38,8 +38,8 @@ from faunadb.fql.executor.sets import (
     SingleSet,
     TakeSet,
     WhereSet,
+    contains,
     count_of,
-    iterate,
     parts_of,
     read_all,
     reversed_set,
@@ -54,7 +54,6 @@ from faunadb.fql.planner.rewrites import (
 )
 from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
-from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import expected_argument, query_error
 from faunadb.fql.runtime.registry import method, register_instance
@@ -362,7 +361,7 @@ def includes(rt: Runtime, this: SetValue, element: Any) -> bool:
 
     Book.all().map(.title).includes("Emma") // => true
     """
-    return any(structurally_equal(rt, item, element) for item in iterate(rt, this))
+    return contains(rt, this, element)
 
 
 @method("Set#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)

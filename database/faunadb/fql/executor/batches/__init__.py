@@ -17,8 +17,8 @@ The plain evaluator (`compiler/lower.py` and `SetValue.elements`) defines what a
 
 Invariants:
 - A batch evaluates an expression only for the rows for which the plain evaluator would, so that
-  it reads nothing that cannot change the result. The one exception, the look-ahead of a filter,
-  is not allowed to read.
+  it reads nothing that cannot change the result. The one exception is the surplus of a filter, in a
+  query that cannot write. It changes only the cost (`control.with_surplus`, `evaluate.run`).
 - A batch never decides an error, or the order of effects. If it meets either, the whole read is
   repeated by the plain evaluator. The errors in this package therefore need no location.
 - Only a role predicate sees a document that the caller may not read.

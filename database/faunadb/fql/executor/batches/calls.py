@@ -54,9 +54,9 @@ def accepted(
 ) -> list[Any]:
     """Return whether each predicate of a set accepts its row of `column`. Null means false.
 
-    Fewer than `rows_min` rows are tested by row, except in a look-ahead.
+    Fewer than `rows_min` rows are tested by row.
     """
-    is_long = column.size >= rows_min or rt.effect_limit < READ
+    is_long = column.size >= rows_min
     if is_long and (found := _in_columns(rt, predicates, column, at, memo)) is not None:
         return only(found, bool, NULL)
     pairs = zip(predicates.values(), column.values(), strict=True)

@@ -8,7 +8,8 @@ from collections.abc import Callable
 from copy import copy
 from typing import Any, TypeVar
 
-from faunadb.errors import QueryError
+from faunadb.errors import Malformed, QueryError
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.state import NeedsRows, Runtime
 
 BATCH_ROWS = 512  # The most rows for which an expression is evaluated at once.
@@ -50,3 +51,41 @@ def by_row(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         return read(*args)
     finally:
         rt.is_batched = saved
+
+
+def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) -> T:
+    """Return `read(*args)`, which evaluates rows that the query may not need.
+
+    Raises `NeedsRows` if it fails, or needs more than `steps` beyond the `STEPS_ON_LOOP` that
+    `Runtime.require_worker` demands. A worker holds back the other steps, and the event loop stops
+    refilling them.
+    """
+    refill = rt.refill
+
+    def limited_refill(steps_left: int, data_steps: int) -> int:
+        nonlocal steps
+        assert refill is not None
+        if steps <= 0:
+            return steps_left
+        refilled = refill(steps_left, data_steps)
+        steps -= refilled - steps_left
+        return refilled
+
+    held = max(0, rt.steps_left - STEPS_ON_LOOP - steps)
+    rt.has_read_ahead = True
+    rt.steps_left -= held
+    rt.checkpoint = max(0, rt.checkpoint - held)
+    rt.refill = None if refill is None else limited_refill
+    try:
+        return read(*args)
+    except (QueryError, Malformed):
+        raise NeedsRows from None
+    except OverBudget as over:
+        if over.resource != "steps":
+            raise
+        rt.steps_left = max(0, rt.steps_left)  # The last charge has prevented its work.
+        raise NeedsRows("a function is too expensive for reading ahead") from None
+    finally:
+        rt.steps_left += held
+        rt.checkpoint += held
+        rt.refill = refill

@@ -280,15 +280,12 @@ def readable(rt: Runtime, documents: Documents, scan: Scan, memo: Memo) -> list[
     """
     reader = scan.reader
     grant = current_read_grant(rt, reader, scan.coll, scan.at)
-    is_looking_ahead = rt.effect_limit < READ
-    if grant is not None and (documents.size >= control.BATCH_ROWS_MIN or is_looking_ahead):
+    if grant is not None and documents.size >= control.BATCH_ROWS_MIN:
         decide = _accepted_by_any, rt, grant.predicates, documents.for_predicate(rt), memo
         with suppress(QueryError, NeedsRows):
             found: list[bool] | None = within_memory(rt, memo, rt.run_as, reader, *decide)
             if found is not None:
                 return found
-    if is_looking_ahead:
-        raise NeedsRows
     pairs = zip(documents.values(), documents.versions(rt), strict=True)
     decisions = (may_read(rt, doc, version, scan.at) for doc, version in pairs)
     return control.by_row(rt, rt.run_as, reader, list, decisions)
@@ -313,7 +310,7 @@ def _accepted_by(rt: Runtime, code: LambdaCode, documents: Documents, memo: Memo
     """Apply one predicate. One that calls a function or reads a set shares its decisions."""
     is_costly = not rt.schema.names.keys().isdisjoint(code.columns.uses().names)
     # An earlier predicate may have read the same documents at another time.
-    if is_costly and rt.predicates and rt.effect_limit >= READ and documents.serves(rt):
+    if is_costly and rt.predicates and documents.serves(rt):
         found = control.by_row(rt, rt.predicates.allows_each, rt, code, documents)
         if found is not None:
             return found

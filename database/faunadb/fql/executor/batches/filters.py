@@ -1,132 +1,97 @@
 """The operators that reject elements: `where`, and the authorization of a scan.
 
-An operator reads no more rows than its consumer is certain to take, so a selective filter would get
-only a few at a time. It therefore looks ahead at rows that have not been read yet, and evaluates
-its function for them without the right to read anything else.
+A selective filter that asked its source only for the wanted rows would get a few at a time. In a
+query that cannot write, it therefore reads ahead, and keeps the surplus for its next call.
 """
 
 from collections.abc import Callable, Sequence
-from itertools import compress, islice
 from typing import Any
 
-from faunadb.errors import Malformed, QueryError
 from faunadb.fql.executor.batches import control
-from faunadb.fql.executor.batches.calls import Memo, accepted
+from faunadb.fql.executor.batches.calls import BATCH_STEPS_MAX, Memo, accepted
 from faunadb.fql.executor.batches.columns import Column, Places, Repeated, places_of
 from faunadb.fql.executor.batches.documents import Documents, readable
 from faunadb.fql.executor.batches.operators import ALL, Batch, Demand, Operator, open_set, reported
 from faunadb.fql.executor.scans import Scan
-from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.runtime.calls import set_predicate_holds
-from faunadb.fql.runtime.state import OBSERVATION, NeedsRows, Runtime, SetValue
+from faunadb.fql.runtime.comparison import structurally_equal
+from faunadb.fql.runtime.state import Runtime, SetValue
 
-LOOK_AHEAD_FROM_ROWS = 2  # A filter looks ahead if it expects to reject at least this many rows.
-LOOK_AHEAD_STEPS_MAX = 256  # For each row, on average. It limits the work that may be wasted.
-SEARCHED_ROWS_MAX = 32  # They are decoded before they are charged for.
+# A batch with a surplus may use this many steps for each of its rows, and for each document that
+# has been read since the filter began. The wasted work is thus proportional to the needed work.
+AHEAD_ROW_STEPS = 256
+_EMPTY = Batch(Column([]), [].__getitem__)
 
 
 class Filter(Operator):
     """The elements of `source` that pass `test`.
 
-    `row_count` elements of the source have been read. The consumer may set `rows_max` to end the
-    read there.
+    `row_count` elements of the source have been read. The last one that has been returned is the
+    `last_row`-th. The consumer may set `rows_max`, beyond which no further element is read.
     """
 
-    __slots__ = ("_ahead", "_pause_until", "_rejected", "memo", "row_count", "rows_max", "source")
+    __slots__ = (
+        "_batch", "_first_reads", "_passed", "_pending", "last_row", "memo", "row_count",
+        "rows_max", "source",
+    )  # fmt: skip
 
     def __init__(self, source: Operator) -> None:
         self.source = source
         self.memo: Memo = {}
         self.row_count = 0
+        self.last_row = 0
         self.rows_max = ALL
-        self._rejected = 0
-        self._pause_until = 0  # After a failure, it does not look ahead before this `row_count`.
-        self._ahead: list[Any] = []  # The results of `test` for the next rows of the source.
+        self._passed = 0
+        self._first_reads = 0  # `Runtime.reads` before the first row.
+        self._batch = _EMPTY  # The latest batch of the source.
+        self._pending: Places = ()  # Its rows that have passed and have not been returned.
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         """Return whether to keep each row."""
         raise NotImplementedError
 
-    def search(self, rt: Runtime, count: int) -> list[bool]:  # noqa: ARG002
-        """Test at most `count` unread rows, up to the first that passes. The test may read."""
-        return []
-
     def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:
         """Account for rows of the source that have been read."""
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        while self.row_count < self.rows_max:
-            if (batch := self._read(rt, wanted)) is None:
-                return None
-            if batch.column.size:
-                return batch
-        return None
-
-    def _read(self, rt: Runtime, wanted: int) -> Batch | None:
-        """Read rows up to the `wanted`-th one that passes, and return those that pass, if any."""
-        count = wanted if rt.is_batched else 1
-        if self._rejected and not self._ahead and wanted < control.BATCH_ROWS and rt.is_batched:
-            expected = wanted * (self.row_count + 1) // (self.row_count - self._rejected + 1)
-            is_selective = expected >= wanted + LOOK_AHEAD_FROM_ROWS
-            if is_selective and not self._look_ahead(rt, expected) and wanted == 1:
-                count_max = min(expected, SEARCHED_ROWS_MAX, self.rows_max - self.row_count)
-                self._ahead = self.search(rt, count_max)
-        if ahead := self._ahead:
-            last = next(islice(compress(range(len(ahead)), ahead), wanted - 1, None), None)
-            count = len(ahead) if last is None else last + 1
-        if (batch := self.source.next(rt, min(count, self.rows_max - self.row_count))) is None:
+        if not self._pending and not self._fill(rt, wanted):
             return None
-        column, position = batch
-        keep = ahead[: column.size] if column.size <= len(ahead) else self.test(rt, column)
-        del ahead[: column.size]
-        places = places_of(keep, column.size)
-        self.row_count += column.size
-        self._rejected += column.size - len(places)
-        self.on_read(rt, len(places), column.size - len(places))
+        if not (places := self._pending[:wanted]):
+            return _EMPTY
+        self._pending = self._pending[wanted:]
+        column, position = self._batch
+        self.last_row = self.row_count - column.size + places[-1] + 1
         if len(places) == column.size:
-            return batch
-        return _part_of(batch, places) if places else Batch(Column([]), position)
+            return self._batch
+        return Batch(column.take(places), lambda place: position(places[place]))
 
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        while self._ahead or self._look_ahead(rt, count):
-            if places := places_of(self._ahead, len(self._ahead)):
-                column = self.source.peek(rt, len(self._ahead))
-                known = [place for place in places[:count] if column and place < column.size]
-                return column.take(known) if column and known else None
-            self._read(rt, 1)  # The consumer needs a later row, so it needs all of these.
-        return None
-
-    def _look_ahead(self, rt: Runtime, count: int) -> bool:
-        """Test up to `count` unread rows, and return whether that worked without reading."""
-        if self.row_count < self._pause_until:
+    def _fill(self, rt: Runtime, wanted: int) -> bool:
+        """Read one batch, with a surplus if that is allowed. Return False at the end."""
+        self._batch = _EMPTY  # It would keep its documents in memory.
+        if (left := self.rows_max - self.row_count) <= 0:
             return False
-        if (column := self.source.peek(rt, min(count, control.BATCH_ROWS))) is None:
+        if not self.row_count:
+            self._first_reads = rt.reads
+        if not rt.is_batched:
+            return self._read(rt, 1)
+        expected = wanted * (self.row_count + 1) // (self._passed + 1)
+        count = min(expected, 2 * self.row_count, control.BATCH_ROWS, left)
+        if count <= wanted or not rt.may_read_ahead:
+            return self._read(rt, min(wanted, left))
+        steps = min(AHEAD_ROW_STEPS * (count + rt.reads - self._first_reads), BATCH_STEPS_MAX)
+        return control.with_surplus(rt, steps, self._read, rt, count)
+
+    def _read(self, rt: Runtime, count: int) -> bool:
+        """Read and test up to `count` rows. Return False at the end of the source."""
+        if (batch := self.source.next(rt, count)) is None:
             return False
-        self._ahead = list(_without_reads(rt, self.test, column))
-        if not self._ahead:
-            self._pause_until = 2 * (self.row_count + column.size)
-        return bool(self._ahead)
-
-
-def _without_reads(
-    rt: Runtime, evaluate: Callable[[Runtime, Column], list[Any]], column: Column
-) -> list[Any]:
-    """Evaluate rows that have not been read. Return [] if that reads, fails or is expensive."""
-    saved = rt.steps_left, rt.refill, rt.effect_limit
-    allowed = rt.steps_left = min(rt.steps_left, column.size * LOOK_AHEAD_STEPS_MAX)
-    rt.checkpoint = 0
-    rt.refill = None
-    rt.effect_limit = OBSERVATION
-    try:
-        found = evaluate(rt, column)
-    except (NeedsRows, QueryError, OverBudget, Malformed):
-        found = []
-    finally:
-        used = allowed - max(0, rt.steps_left)
-        rt.steps_left, rt.refill, rt.effect_limit = saved
-        rt.checkpoint = rt.steps_left
-    rt.charge(used)
-    return found
+        if size := batch.column.size:
+            places = places_of(self.test(rt, batch.column), size)
+            self.on_read(rt, len(places), size - len(places))
+            self.row_count += size
+            self._passed += len(places)
+            self._batch = batch
+            self._pending = places
+        return True
 
 
 class Where(Filter):
@@ -143,22 +108,24 @@ class Where(Filter):
         predicate = Repeated(self._function, column.size)
         return accepted(rt, predicate, column, self._at, self.memo, rows_min=control.BATCH_ROWS_MIN)
 
-    def search(self, rt: Runtime, count: int) -> list[bool]:
-        column = self.source.peek(rt, count)
-        values = column.values()[::-1] if column else []
-        del column  # It would keep every decoded document.
-        found: list[bool] = []
-        try:
-            while values and not (found and found[-1]):
-                found.append(set_predicate_holds(rt, self._function, values.pop(), self._at))
-        except QueryError:
-            raise NeedsRows from None  # The row that has failed is not in the read set yet.
-        return found
-
     def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
         if rt.hints is not None:
             for _ in range(rejected):
                 rt.hints.on_rejection(self._function)
+
+
+class Equal(Filter):
+    """The elements that are equal to `value`."""
+
+    __slots__ = ("_value",)
+
+    def __init__(self, source: Operator, value: Any) -> None:
+        super().__init__(source)
+        self._value = value
+
+    def test(self, rt: Runtime, column: Column) -> list[Any]:
+        rt.charge(column.size)
+        return [structurally_equal(rt, item, self._value) for item in column.values()]
 
 
 class Authorize(Filter):
@@ -185,11 +152,6 @@ class Authorize(Filter):
 def open_for_function(rt: Runtime, source: SetValue, after: Any, demand: Demand) -> Operator:
     """Return the result of `open_set` for a consumer that calls a function for each batch."""
     return open_set(rt, source, after, demand.with_values)
-
-
-def _part_of(batch: Batch, places: Places) -> Batch:
-    column, position = batch
-    return Batch(column.take(places), lambda place: position(places[place]))
 
 
 def authorized(

@@ -1,7 +1,8 @@
 """The operators of a plan. Each takes batches from its source, and returns batches.
 
-The consumer of an operator says how many more elements it is certain to take. An operator reads no
-more than that requires, so the rows beyond a limit are neither evaluated nor in the read set.
+The consumer of an operator says how many more elements it wants. An operator reads no more than
+that requires, so the rows beyond a limit are neither evaluated nor in the read set. The exception
+is a filter in a query that cannot write (`filters.py`).
 """
 
 import sys
@@ -52,15 +53,11 @@ class Operator:
     __slots__ = ()
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        """Read and return between one and `wanted` elements, or return None at the end."""
-        raise NotImplementedError
+        """Read and return up to `wanted` elements, or return None at the end.
 
-    def peek(self, rt: Runtime, count: int) -> Column | None:  # noqa: ARG002
-        """Return up to `count` elements that `next` will return, or None if that is not known.
-
-        The consumer must be certain to take one more. The others do not count as read.
+        The batch is empty if a filter has rejected all its rows, so each call does limited work.
         """
-        return None
+        raise NotImplementedError
 
 
 class Unusual(Exception):
@@ -74,10 +71,17 @@ def open_set(rt: Runtime, source: SetValue, after: Any, demand: Demand) -> Opera
 
 
 def batches_of(rt: Runtime, operator: Operator, count: int = ALL) -> Iterator[Batch]:
-    """Yield the first `count` elements of `operator`."""
+    """Yield the first `count` elements of `operator`, in batches that are not empty."""
     while count > 0 and (batch := operator.next(rt, count)) is not None:
-        count -= batch.column.size
-        yield batch
+        if batch.column.size:
+            count -= batch.column.size
+            yield batch
+
+
+def first_from(rt: Runtime, operator: Operator) -> tuple[Any, Any] | None:
+    """Return the next element of `operator` and its position, or None at the end."""
+    batch = next(batches_of(rt, operator, 1), None)
+    return None if batch is None else (batch.column.values()[0], batch.position(0))
 
 
 class Evaluated(NamedTuple):
@@ -102,7 +106,7 @@ def evaluated(
 
 
 class Wanted:
-    """The number of further elements that a consumer is certain to take, for an iterator to see."""
+    """The number of further elements that a consumer wants, for an iterator to see."""
 
     __slots__ = ("count",)
 
@@ -169,28 +173,19 @@ class BlockScan(Operator):
         self._row_steps = COUNTED_ENTRY_STEPS if is_index and demand is Demand.COUNT else ROW_STEPS
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        if (column := self._unread(wanted, wanted)) is None:
-            return None
-        block = self._block
-        assert block is not None
-        block.read(block.read_count + column.size)
-        rt.reads += column.size
-        rt.charge(column.size * self._row_steps)
-        rt.charge_bytes_read()
-        return Batch(column, column.position)
-
-    def peek(self, rt: Runtime, count: int) -> Column | None:  # noqa: ARG002
-        return self._unread(1, count)
-
-    def _unread(self, wanted: int, count: int) -> Scanned | None:
         block = self._block
         if block is None or block.read_count == len(block):
             self._wanted.count = wanted
             if (block := next(self._blocks, None)) is None:
                 return None
             self._block = block
-        end = min(len(block), block.read_count + min(count, control.BATCH_ROWS))
-        return Scanned(self._scan, block, range(block.read_count, end), self._at, self._author)
+        end = min(len(block), block.read_count + min(wanted, control.BATCH_ROWS))
+        column = Scanned(self._scan, block, range(block.read_count, end), self._at, self._author)
+        block.read(end)
+        rt.reads += column.size
+        rt.charge(column.size * self._row_steps)
+        rt.charge_bytes_read()
+        return Batch(column, column.position)
 
 
 class Map(Operator):
@@ -254,10 +249,6 @@ class Numbered(Operator):
         inner = batch.position
         return Batch(batch.column, lambda place: position(before + place + 1, inner(place)))
 
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        left = self._limit - self._count
-        return self._source.peek(rt, min(count, left)) if left > 0 else None
-
 
 class Chain(Operator):
     """The elements of several operators, each of which is opened when it is reached."""
@@ -274,9 +265,6 @@ class Chain(Operator):
             if self._current is None:
                 return None
         return batch
-
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        return None if self._current is None else self._current.peek(rt, count)
 
 
 class Fallback(Operator):
@@ -300,16 +288,10 @@ class Fallback(Operator):
             batch = self._source.next(rt, wanted)
         except Unusual:
             batch = self._switch().next(rt, wanted)
-        if batch is not None:
+        if batch is not None and batch.column.size:
             self._count += batch.column.size
             self._last = batch
         return batch
-
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        try:
-            return self._source.peek(rt, count)
-        except Unusual:
-            return self._switch().peek(rt, count)
 
     def _switch(self) -> Operator:
         last = self._last
@@ -331,9 +313,6 @@ class Observed(Operator):
         if (batch := self._source.next(rt, wanted)) is not None:
             self._observe(batch.column)
         return batch
-
-    def peek(self, rt: Runtime, count: int) -> Column | None:
-        return self._source.peek(rt, count)
 
 
 def reported(
