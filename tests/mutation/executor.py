@@ -2,8 +2,10 @@
 
 from mutation.model import Mutation
 
+AHEAD = "tests/unit/faunadb/fql/test_read_ahead.py"
 BATCHES = "tests/unit/faunadb/fql/test_batches.py"
 CONFLICTS = f"{BATCHES}::test_rows_beyond_a_limit_and_branches_not_taken_cause_no_conflict"
+CONTROL = "fql/executor/batches/control.py"
 DOCUMENTS = "fql/executor/batches/documents.py"
 FILTERS = "fql/executor/batches/filters.py"
 
@@ -58,11 +60,69 @@ MUTATIONS = (
         test=f"{BATCHES}::test_expensive_function_writes_once",
     ),
     Mutation(
-        name="look-ahead of a filter may read",
+        name="filter reads ahead in a query that may write",
+        file="fql/evaluate.py",
+        old="rt.effect_limit == READ and budget.login is None",
+        new="budget.login is None",
+        test=f"{AHEAD}::test_query_that_may_write_reads_no_surplus",
+    ),
+    Mutation(
+        name="filter reads ahead in a login",
+        file="fql/evaluate.py",
+        old="rt.effect_limit == READ and budget.login is None",
+        new="rt.effect_limit == READ",
+        test=f"{AHEAD}::test_login_does_not_read_ahead",
+    ),
+    Mutation(
+        name="surplus rows make a query exceed its budget",
+        file="fql/evaluate.py",
+        old="if not (budget.deep and budget.has_read_ahead):",
+        new="if True:",
+        test=f"{AHEAD}::test_query_that_meets_its_budget_without_a_surplus_succeeds",
+        fails_with="OverBudget",
+    ),
+    Mutation(
+        name="surplus row may use all steps of a worker",
+        file=CONTROL,
+        old="held = max(0, rt.steps_left - STEPS_ON_LOOP - steps)",
+        new="held = 0",
+        test=f"{AHEAD}::test_expensive_surplus_row_wastes_few_steps[worker]",
+    ),
+    Mutation(
+        name="surplus row may use the whole reserve of the event loop",
+        file=CONTROL,
+        old="if steps <= 0:",
+        new="if False:",
+        test=f"{AHEAD}::test_expensive_surplus_row_wastes_few_steps[loop]",
+        fails_with="OverBudget",
+    ),
+    Mutation(
+        name="error of a surplus row reaches a handler of query errors",
+        file=CONTROL,
+        old="except (QueryError, Malformed):",
+        new="except Malformed:",
+        test=f"{AHEAD}::test_error_of_a_surplus_row_does_not_replace_a_plan_with_a_scan",
+    ),
+    Mutation(
+        name="page ends where its filter has stopped reading ahead",
+        file="fql/executor/pages.py",
+        old="matches.last_row)",
+        new="matches.row_count)",
+        test=f"{AHEAD}::test_surplus_does_not_change_the_end_of_a_page",
+    ),
+    Mutation(
+        name="page ignores the surplus rows beyond its end",
+        file="fql/executor/pages.py",
+        old="        or matches.row_count > end\n",
+        new="",
+        test=f"{AHEAD}::test_surplus_does_not_change_the_end_of_a_page",
+    ),
+    Mutation(
+        name="filter returns the rejected rows of its surplus",
         file=FILTERS,
-        old="rt.effect_limit = OBSERVATION",
-        new="rt.effect_limit = OBSERVATION + 1",
-        test=CONFLICTS,
+        old="self._pending = self._pending[wanted:]",
+        new="self._pending = range(places[-1] + 1, self._batch.column.size)",
+        test=f"{AHEAD}::test_function_never_sees_a_hidden_row",
     ),
     Mutation(
         name="references of a batch are missing from the read set",
@@ -72,11 +132,11 @@ MUTATIONS = (
         test=CONFLICTS,
     ),
     Mutation(
-        name="documents of a look-ahead are missing from the read set",
+        name="documents of index entries are missing from the read set",
         file="store/row_blocks.py",
-        old="        if self._unread:\n",
-        new="        if False:\n",
-        test=f"{BATCHES}::test_documents_of_a_look_ahead_are_read_with_their_entries",
+        old="            part.read(len(part))\n",
+        new="",
+        test=f"{BATCHES}::test_tested_documents_are_read_with_their_entries",
     ),
     Mutation(
         name="result outlives the TTL of a reference",

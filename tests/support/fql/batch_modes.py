@@ -75,6 +75,11 @@ def counted_calls() -> Iterator[Counter[str]]:
         yield counts
 
 
+def may_write(text: str) -> str:
+    """Return a query with the same result that is not provably read-only, so it has no surplus."""
+    return f"if (false) T.create({{}})\n{text}"
+
+
 def assert_same_as_plain(
     store: EngineStore, text: str, who: str = "server"
 ) -> tuple[QueryResponse, Effects]:

@@ -41,6 +41,7 @@ from support.fql.batch_data import (
 from support.fql.batch_modes import (
     assert_same_as_plain,
     counted_calls,
+    may_write,
     plain_evaluator,
     random_sizes,
 )
@@ -245,15 +246,16 @@ def tickets() -> EngineStore:
 def test_rows_beyond_a_limit_and_branches_not_taken_cause_no_conflict(
     tickets: EngineStore, text: str, needed: str, unneeded: str, who: str
 ) -> None:
-    response, effects = assert_same_as_plain(tickets, text, who)
+    response, effects = assert_same_as_plain(tickets, may_write(text), who)
 
     assert 200 == response.http_status
     assert conflicts(effects.reads, written_keys(tickets, f"{needed}!.delete()"))
     assert not conflicts(effects.reads, written_keys(tickets, f"{unneeded}!.delete()"))
 
 
-def test_documents_of_a_look_ahead_are_read_with_their_entries(tickets: EngineStore) -> None:
-    reads = evaluate(tickets, "T.byKind(1).firstWhere(.i % 30 == 0)!.id")[1].reads
+def test_tested_documents_are_read_with_their_entries(tickets: EngineStore) -> None:
+    text = may_write("T.byKind(1).where(.i % 30 == 0 || .i > 20).take(10).count()")
+    reads = evaluate(tickets, text)[1].reads
 
     conflicting = [
         number
@@ -279,7 +281,8 @@ def test_result_is_valid_until_the_first_needed_document_expires(
         expected = evaluate(tickets, text)[1].valid_before
 
     assert expected is not None
-    assert expected == evaluate(tickets, text)[1].valid_before
+    assert expected == evaluate(tickets, may_write(text))[1].valid_before
+    assert expected >= (evaluate(tickets, text)[1].valid_before or sys.maxsize)
 
 
 @pytest.mark.sampled(8)
@@ -583,21 +586,13 @@ def test_search_that_follows_references_costs_what_it_costs_by_row(large: Engine
 
 
 @pytest.mark.parametrize("end", [".includes(T(1400))", ".map(.n).includes(0)", ".map(.n).first()"])
-def test_selective_filter_runs_in_batches_for_a_reader_by_row(large: EngineStore, end: str) -> None:
+def test_selective_filter_runs_in_batches_for_a_search(large: EngineStore, end: str) -> None:
     text = f"T.where(.n % 200 == 0){end}"
     assert 200 == assert_same_as_plain(large, text)[0].http_status
     with counted_calls() as counts:
         evaluate(large, text)
 
     assert counts["calls"] <= 50
-
-
-@pytest.mark.parametrize("test", ["true", "log(d.n) == 1", "1 / (d.n - 110) > 0"])
-def test_selective_filter_continues_by_row_after_its_last_match(
-    large: EngineStore, test: str
-) -> None:
-    matches = f"T.all({{to: 150}}).where(d => d.n % 40 == 0 || (d.n > 99 && {test}))"
-    assert_same_as_plain(large, f"{matches}.map(d => log(d.n)).includes(0)")
 
 
 def test_subqueries_with_many_entries_stay_on_the_event_loop(large: EngineStore) -> None:
@@ -703,7 +698,8 @@ def test_page_of_a_filter_ends_where_the_plain_evaluator_ends_it(
     large: EngineStore, size: int, first: int
 ) -> None:
     text = f"T.where(.n >= {first} && .n < {first + size}).paginate({size})"
-    response, effects = assert_same_as_plain(large, text)
+    assert_same_as_plain(large, text)
+    response, effects = assert_same_as_plain(large, may_write(text))
     with plain_evaluator():
         expected = evaluate(large, text, "server")[1]
 
@@ -763,7 +759,7 @@ def test_block_scan_on_the_event_loop_is_metered(source: str, block_rows: Counte
     store.data("Set.sequence(0, 300).forEach(n => T.create({id: n, kind: 1, wide: 1}))")
     text = f"{source}.where(.wide != 0).count()"
     evaluate_on_loop(store, text)
-    assert 300 == block_rows.total()
+    assert 300 == block_rows["read"]
 
     store.data("T(299).update({wide: wide}).id", wide=[[{}] * 1000] * 200)
     with pytest.raises(OverBudget, match="memory"):
