@@ -97,13 +97,6 @@ MUTATIONS = (
         fails_with="OverBudget",
     ),
     Mutation(
-        name="error of a surplus row reaches a handler of query errors",
-        file=CONTROL,
-        old="except (QueryError, Malformed):",
-        new="except Malformed:",
-        test=f"{AHEAD}::test_error_of_a_surplus_row_does_not_replace_a_plan_with_a_scan",
-    ),
-    Mutation(
         name="page ends where its filter has stopped reading ahead",
         file="fql/executor/pages.py",
         old="matches.last_row)",

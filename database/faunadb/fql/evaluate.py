@@ -101,6 +101,7 @@ def run(
     except OverBudget:
         if not (budget.deep and budget.has_read_ahead):
             raise
+    budget.refilled = budget.spent  # The query gets these steps again, and still counts them.
     return attempt(explain=explain, is_repeated=True)
 
 

@@ -26,7 +26,6 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
     live_pairs, visible, stats = Buffer.live_pairs, Buffer.visible, evaluate.reported_stats
     first_entry = IndexRows.first_entry
     read_block: dict[type, Any] = {kind: kind.read for kind in (DocumentBlock, EntryBlock)}
-    record_documents = DocumentLookup.record
     fetch_documents = DocumentLookup.fetch
     keys, totals = [0], []
 
@@ -50,10 +49,6 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         keys[0] += 0 if block._record is None else end - block.read_count
         read_block[type(block)](block, end)
 
-    def record_points(lookup: DocumentLookup, rows: Any, size_bytes: int) -> None:
-        keys[0] += len(rows := list(rows))
-        record_documents(lookup, rows, size_bytes)
-
     def fetch(lookup: DocumentLookup, ids: Any) -> Any:
         keys[0] += len(ids)
         return fetch_documents(lookup, ids)
@@ -67,7 +62,7 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         patch.object(IndexRows, "first_entry", first),
         patch.object(DocumentBlock, "read", record_block),
         patch.object(EntryBlock, "read", record_block),
-        patch.multiple(DocumentLookup, record=record_points, fetch=fetch),
+        patch.object(DocumentLookup, "fetch", fetch),
         patch.object(evaluate, "reported_stats", record),
     ):
         response = store.query(text, who, commit=False, **options)

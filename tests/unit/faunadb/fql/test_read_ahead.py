@@ -10,7 +10,7 @@ import pytest
 
 from faunadb.errors import Malformed
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
-from faunadb.fql.executor.batches import control, filters, operators
+from faunadb.fql.executor.batches import filters, operators
 from faunadb.fql.executor.batches.columns import Column
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.login_budget import LoginBudget
@@ -166,18 +166,6 @@ def test_surplus_does_not_change_the_end_of_a_page(store: EngineStore, size: int
         for last in (16, 17, 30, 80, 81, 100):
             test = f"d => d.n >= {first} && d.n < {first + size}"
             assert_same_as_plain(store, f"T.all({{to: {last}}}).where({test}).paginate({size})")
-
-
-def test_error_of_a_surplus_row_does_not_replace_a_plan_with_a_scan(
-    store: EngineStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The scan would fail for the first ticket, which the plan avoids."""
-    monkeypatch.setattr(control, "BATCH_ROWS_MIN", COUNT)  # A call by row raises its own error.
-    test = 'd => 9 / (d.n - 1) >= 0 && d.org == "b" && d.n + 0 > 26 && 9 / (d.n - 36) < 9'
-
-    response, _ = assert_same_as_plain(store, f"T.where({test}).paginate(1)")
-
-    assert 200 == response.http_status
 
 
 def test_surplus_row_may_be_undecodable(

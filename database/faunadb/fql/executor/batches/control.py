@@ -79,7 +79,7 @@ def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) ->
     try:
         return read(*args)
     except (QueryError, Malformed):
-        raise NeedsRows from None
+        raise NeedsRows from None  # No handler of query errors may see an error of a batch.
     except OverBudget as over:
         if over.resource != "steps":
             raise
