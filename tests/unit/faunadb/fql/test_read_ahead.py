@@ -10,7 +10,7 @@ import pytest
 
 from faunadb.errors import Malformed
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
-from faunadb.fql.executor.batches import filters, operators
+from faunadb.fql.executor.batches import calls, filters, operators
 from faunadb.fql.executor.batches.columns import Column
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.login_budget import LoginBudget
@@ -208,8 +208,8 @@ def test_function_never_sees_a_hidden_row(
             seen.update(getattr(row, "id", 1) for row in rows.values())
         return call(rt, function, rows, *args, **named)
 
-    monkeypatch.setattr(filters, "accepted", partial(spy, filters.accepted))
-    monkeypatch.setattr(operators, "mapped", partial(spy, operators.mapped))
+    monkeypatch.setattr(filters, "accepted", partial(spy, calls.accepted))
+    monkeypatch.setattr(operators, "mapped", partial(spy, calls.mapped))
     rng = random.Random(seed)
     for _ in range(by_effort(15, 40)):
         with random_sizes(rng):
