@@ -125,13 +125,6 @@ MUTATIONS = (
         test=CONFLICTS,
     ),
     Mutation(
-        name="documents of index entries are missing from the read set",
-        file="store/row_blocks.py",
-        old="            part.read(len(part))\n",
-        new="",
-        test=f"{BATCHES}::test_tested_documents_are_read_with_their_entries",
-    ),
-    Mutation(
         name="result outlives the TTL of a reference",
         file="store/row_blocks.py",
         old="if block.has_ttl and not self._is_past:",

@@ -61,7 +61,7 @@ MUTATIONS = (
     Mutation(
         name="documents that a block looks up are missing from the read set",
         file="store/row_blocks.py",
-        old="        self._record(map(prefix_of, map(key_of, rows)))\n",
+        old="            part.read(len(part))\n",
         new="",
         test=CONFLICTS,
     ),
