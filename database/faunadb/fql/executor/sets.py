@@ -38,7 +38,7 @@ from faunadb.fql.executor.aggregates import (
     aggregate_groups,
 )
 from faunadb.fql.executor.batches.control import batched
-from faunadb.fql.executor.batches.filters import Equal, Where, authorized, open_for_function
+from faunadb.fql.executor.batches.filters import Equal, Where, authorized
 from faunadb.fql.executor.batches.operators import (
     BlockScan,
     Chain,
@@ -444,7 +444,7 @@ class WhereSet(SetValue):
 
     def matches(self, rt: Runtime, after: Any, demand: Demand) -> Where:
         """Return the operator that tests each element of the source."""
-        return Where(open_for_function(rt, self.source, after, demand), self.function, self.at)
+        return Where(open_set(rt, self.source, after, demand.with_values), self.function, self.at)
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
@@ -468,7 +468,7 @@ class MapSet(SetValue):
         return call_set_callback(rt, self.function, element[:1], self.at), element[1]
 
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
-        return Map(open_for_function(rt, self.source, after, demand), self.function, self.at)
+        return Map(open_set(rt, self.source, after, demand.with_values), self.function, self.at)
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
@@ -856,4 +856,4 @@ def values_of(rt: Runtime, source: SetValue, function: Any, at: int | None) -> I
 def _evaluated(
     rt: Runtime, source: SetValue, functions: Sequence[Any], at: int | None, after: Any = None
 ) -> Iterator[Evaluated]:
-    return evaluated(rt, open_for_function(rt, source, after, Demand.WHOLE), functions, at)
+    return evaluated(rt, open_set(rt, source, after, Demand.WHOLE), functions, at)

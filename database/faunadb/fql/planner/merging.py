@@ -12,7 +12,6 @@ from itertools import chain, groupby, islice, repeat
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from faunadb.fql.executor.batches.filters import open_for_function
 from faunadb.fql.executor.batches.operators import (
     Demand,
     Numbered,
@@ -275,9 +274,7 @@ class Merge:
     def _rows(self, part: Part, wanted: Wanted | None) -> Iterator[_Row]:
         rt = self._rt
         if wanted is not None and rt.is_batched and type(part.source) is WhereSet:
-            elements = elements_of(
-                rt, open_for_function(rt, part.source, None, Demand.SOME), wanted
-            )
+            elements = elements_of(rt, open_set(rt, part.source, None, Demand.SOME), wanted)
         else:
             elements = part.source.elements(rt, None)
         rows: Iterator[_Row]

@@ -100,7 +100,7 @@ class Admit(Filter):
             found = list(map(and_, found, results))
         return found
 
-    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
+    def on_read(self, rt: Runtime, rejected: int) -> None:  # noqa: ARG002
         if self._on_rejected is not None:
             self._on_rejected(rejected)
 

@@ -11,10 +11,10 @@ from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.calls import BATCH_STEPS_MAX, Memo, accepted
 from faunadb.fql.executor.batches.columns import Column, Places, Repeated, places_of
 from faunadb.fql.executor.batches.documents import Documents, readable
-from faunadb.fql.executor.batches.operators import ALL, Batch, Demand, Operator, open_set, reported
+from faunadb.fql.executor.batches.operators import ALL, Batch, Operator, reported
 from faunadb.fql.executor.scans import Scan
 from faunadb.fql.runtime.comparison import structurally_equal
-from faunadb.fql.runtime.state import Runtime, SetValue
+from faunadb.fql.runtime.state import Runtime
 
 # A batch with a surplus may use this many steps for each of its rows, and for each document that
 # has been read since the filter began. The wasted work is thus proportional to the needed work.
@@ -49,8 +49,8 @@ class Filter(Operator):
         """Return whether to keep each row."""
         raise NotImplementedError
 
-    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:
-        """Account for rows of the source that have been read."""
+    def on_read(self, rt: Runtime, rejected: int) -> None:
+        """Account for a batch of the source, of which `rejected` rows have not passed."""
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
         if not self._pending and not self._fill(rt, wanted):
@@ -86,7 +86,7 @@ class Filter(Operator):
             return False
         if size := batch.column.size:
             places = places_of(self.test(rt, batch.column), size)
-            self.on_read(rt, len(places), size - len(places))
+            self.on_read(rt, size - len(places))
             self.row_count += size
             self._passed += len(places)
             self._batch = batch
@@ -108,7 +108,7 @@ class Where(Filter):
         predicate = Repeated(self._function, column.size)
         return accepted(rt, predicate, column, self._at, self.memo, rows_min=control.BATCH_ROWS_MIN)
 
-    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
+    def on_read(self, rt: Runtime, rejected: int) -> None:
         if rt.hints is not None:
             for _ in range(rejected):
                 rt.hints.on_rejection(self._function)
@@ -144,14 +144,9 @@ class Authorize(Filter):
         assert isinstance(column, Documents)
         return readable(rt, column, self._scan, self.memo)
 
-    def on_read(self, rt: Runtime, kept: int, rejected: int) -> None:  # noqa: ARG002
+    def on_read(self, rt: Runtime, rejected: int) -> None:  # noqa: ARG002
         if self._on_hidden is not None:
             self._on_hidden(rejected)
-
-
-def open_for_function(rt: Runtime, source: SetValue, after: Any, demand: Demand) -> Operator:
-    """Return the result of `open_set` for a consumer that calls a function for each batch."""
-    return open_set(rt, source, after, demand.with_values)
 
 
 def authorized(
