@@ -207,6 +207,18 @@ class Candidates(SetValue):
         return operators.by_id(with_scan=self.with_scan, is_unordered=is_unordered)
 
 
+def first_index(rt: Runtime, planned: SetValue) -> IndexDefinition | None:
+    """Return the index that a planned set prefers, or None if it scans or unites several plans."""
+    while type(planned) is WhereSet:
+        planned = planned.source
+    if isinstance(planned, Candidates | Planned):
+        preferred = planned.choice.options[0]
+        return preferred.index if isinstance(preferred, Plan) else None
+    if type(planned) is IndexSet:
+        return planned.definition(rt)
+    return planned.index if type(planned) is Lookups else None
+
+
 def _resume(part: IndexSet, after: int | None) -> Any:
     """Return the position of a document in a lookup that is in ID order."""
     return None if after is None else [part.lower.values if part.lower else (), after]

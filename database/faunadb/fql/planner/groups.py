@@ -1,17 +1,18 @@
 """The lookups of a subquery for all rows of a batch, which are planned and read together.
 
-The sets of a subquery differ only in their terms and in the values that their filters capture. If
-equalities of the filters and of the reader's role give all terms of an index, each set is one
-lookup in it. A set that needs anything else, or has many entries, is left to be read by itself.
+The sets of a subquery differ only in their terms and in the values that their filters capture. The
+planner chooses the index for the first set, as it would without a batch. If equalities of the
+filters and of the reader's role give all terms of that index, each set is one lookup in it. A set
+that needs anything else, or has many entries, is left to be read by itself.
 
 Invariants: only lookups whose documents are all readable are made here.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from itertools import accumulate, chain, product
 from math import prod
 from operator import attrgetter, length_hint
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 from msgspec.structs import replace
@@ -22,12 +23,14 @@ from faunadb.fql.executor.batches.operators import ALL, Demand, Unusual
 from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet, OrderSet, WhereSet
 from faunadb.fql.executor.subqueries import Groups, are_alike, filtered
-from faunadb.fql.planner.choice import Ordering, direction, usable_indexes
+from faunadb.fql.planner.choice import Ordering, direction
 from faunadb.fql.planner.constraints import Between, Formula, OneOf, intersected, member_key
-from faunadb.fql.planner.fields import Fields, is_derived, sees_index
+from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.merging import SortKeys, order_of
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX, Binding, Statements
+from faunadb.fql.planner.prepared.plans import ANY_ELEMENT, ANY_ORDER, ID_ORDER, Goal
 from faunadb.fql.planner.prepared.shapes import EQUALITIES
+from faunadb.fql.planner.rewrites import without_order
 from faunadb.fql.planner.stages import sorted_ties
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.state import Runtime, SetValue
@@ -39,6 +42,18 @@ ENTRIES_MAX = 64  # A set with more entries is read by itself, in blocks.
 LOOKUPS_PER_SET_MAX = 4
 _TERM_TYPES = frozenset({str, int, float, bool, Time, Date, Ref})
 _source_of = attrgetter("source")
+
+
+class SetPlanner(Protocol):
+    """The planner of single sets, which makes the decisions for a batch too."""
+
+    statements: Statements
+
+    def preferred_index(self, rt: Runtime, source: SetValue, goal: Goal) -> IndexDefinition | None:
+        """Plan `source`, and return the index that its read would try first, if there is one."""
+
+    def role_formula(self, rt: Runtime, fields: Fields) -> Formula:
+        """Return the formula of the reader's privilege."""
 
 
 class _Plan(msgspec.Struct, frozen=True):
@@ -53,14 +68,12 @@ class _Plan(msgspec.Struct, frozen=True):
 
 
 def read_groups(
-    rt: Runtime,
-    sets: Sequence[SetValue],
-    count: int,
-    demand: Demand,
-    statements: Statements,
-    role_of: Callable[[Runtime, Fields], Formula],
+    rt: Runtime, planner: SetPlanner, sets: Sequence[SetValue], count: int, demand: Demand
 ) -> Groups | None:
-    """Return the result of `Planner.groups`. `role_of` returns the formula of a reader's roles."""
+    """Return the result of `Planner.groups`."""
+    goal = _goal_of(count, demand)
+    if goal == ANY_ORDER and type(sets[0]) is OrderSet:
+        sets = [without_order(rt, one) for one in sets]
     ordered = sets[0] if type(sets[0]) is OrderSet else None
     order = [] if ordered is None else order_of(ordered)
     if ordered is not None and (not order or not are_alike(sets)):
@@ -73,48 +86,50 @@ def read_groups(
     base = bases[0]
     if type(base) not in (AllSet, IndexSet) or not are_alike(bases) or base.backward:
         return None
-    if base.lower is not None or base.upper is not None:
+    if base.lower is not None or base.upper is not None or (order and type(base) is IndexSet):
         return None
-    if (bound := statements.bind_each(rt, selections)) is None:
+    if (bound := planner.statements.bind_each(rt, selections)) is None:
         return None
     binding, arguments = bound
     fields = Fields(rt, rt.schema.collections[base.coll], binding.reader, binding.at)
-    if fields.is_written or not _is_indexable(rt, base, ordered, order, fields):
+    if fields.is_written or any(one.is_collated for one in order):
+        return None
+    if (index := planner.preferred_index(rt, sets[0], goal)) is None:
         return None
     if type(base) is IndexSet:
-        plan = _plan_of_calls(rt, bases, binding, arguments)
+        plan = _plan_of_calls(rt, index, bases, binding, arguments)
     else:
-        plan = _plan_of_filters(rt, binding, arguments, role_of(rt, fields), order)
-    if plan is None or (order and direction(plan.index.values, order) is None):
+        plan = _plan_of_filters(index, binding, arguments, planner.role_formula(rt, fields))
+    if plan is None or (order and direction(index.values, order) is None):
         return None
     filters = [] if plan.is_exact else levels[::-1]
-    is_sorted_by_id = type(base) is AllSet and not order and bool(plan.index.values)
+    is_sorted_by_id = type(base) is AllSet and not order and bool(index.values)
     if demand is Demand.COUNT and (count == ALL or not filters):
         is_sorted_by_id = False  # The order decides only which documents a filter can fail on.
     reader = _Reader(rt, binding, _granted(rt, plan, base, fields), order, demand)
     groups = reader.read(count, is_sorted_by_id=is_sorted_by_id, has_filters=bool(filters))
-    if groups is not None and rt.hints is not None:
-        _advise(rt, sets[0], bases, groups)
+    if groups is not None and rt.hints is not None and type(base) is IndexSet:
+        for call, docs in zip(bases, groups.lists(), strict=True):
+            call.on_results(rt, docs or ())
     return groups and filtered(rt, groups, filters, count)
 
 
-def _is_indexable(
-    rt: Runtime, base: Any, ordered: OrderSet | None, order: Sequence[Ordering], fields: Fields
-) -> bool:
-    """Return whether an index can have the order of a sort."""
-    if ordered is None:
-        return True
-    if type(base) is IndexSet or any(one.is_collated for one in order):
-        return False
-    if any(one.path.can_be_irregular or is_derived(fields.coll, one.path) for one in order):
-        return False
-    return all(sees_index(rt, base, function, ordered.at) for function, _ in ordered.orderings)
+def _goal_of(count: int, demand: Demand) -> Goal:
+    """Return the goal with which the same method plans a single set that is not sorted."""
+    if demand is not Demand.COUNT:
+        return ID_ORDER
+    return ANY_ORDER if count == ALL else ANY_ELEMENT
 
 
 def _plan_of_calls(
-    rt: Runtime, calls: Sequence[IndexSet], binding: Binding, arguments: Sequence[Any]
+    rt: Runtime,
+    index: IndexDefinition,
+    calls: Sequence[IndexSet],
+    binding: Binding,
+    arguments: Sequence[Any],
 ) -> _Plan | None:
-    if (index := calls[0].definition(rt)) is None:
+    """Return the lookups of `calls`, or None if the planner prefers another `index` to theirs."""
+    if index is not calls[0].definition(rt):
         return None
     lookups = [
         None if values is None else [(call.terms, *_bounds(index, values))]
@@ -124,13 +139,9 @@ def _plan_of_calls(
 
 
 def _plan_of_filters(
-    rt: Runtime,
-    binding: Binding,
-    arguments: Sequence[Any],
-    role: Formula,
-    order: Sequence[Ordering],
+    index: IndexDefinition, binding: Binding, arguments: Sequence[Any], role: Formula
 ) -> _Plan | None:
-    """Choose the index that has the most terms, all of which the filters or the role fix."""
+    """Return the lookups in `index`, or None unless they serve all parameters and fix all terms."""
     parameters = binding.plan.parameters
     numbers = {one.path: n for n, one in enumerate(parameters) if one.relation in EQUALITIES}
     ranges = {one.path for one in parameters} - numbers.keys()
@@ -139,19 +150,12 @@ def _plan_of_filters(
         for one in role.constraints
         if type(one) is OneOf and not one.patterns and len(one.members) == 1
     }
-    coll = rt.schema.collections[binding.base.coll]
-    rt.charge(len(coll.indexes))
-    suitable = [
-        index
-        for index in usable_indexes(coll, rt.view.snapshot_ts if binding.at is None else binding.at)
-        if numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys()
-        and ranges <= {value.path for value in index.values[:1]}
-        and not any(path.can_be_irregular for path in index.paths)
-        and (not order or direction(index.values, order) is not None)
-    ]
-    if not numbers or not suitable:
+    if not numbers or not numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys():
         return None
-    index = max(suitable, key=lambda one: (len(one.terms), -len(one.values)))
+    if not ranges <= {value.path for value in index.values[:1]}:
+        return None
+    if any(path.can_be_irregular for path in index.paths):
+        return None
 
     def lookups_of(values: Sequence[Any]) -> list[LookupRange] | None:
         terms = [values[numbers[path]] if path in numbers else given[path] for path in index.terms]
@@ -303,14 +307,3 @@ class _Reader:
         for lookups, places in zip(self._plan.lookups, groups, strict=True):
             for number in range(0 if places is None else len(lookups or ())):
                 list(rt.report(*report, iter(() if number else places or ())))
-
-
-def _advise(rt: Runtime, first: SetValue, bases: Sequence[Any], groups: Groups) -> None:
-    """Add the hints of a subquery, which are those of planning one of its sets."""
-    if type(first) is OrderSet:
-        rt.planner.sorted(rt, first, None)
-    else:
-        rt.planner.filtered(rt, first)
-    for base, docs in zip(bases, groups.lists(), strict=True):
-        if type(base) is IndexSet and docs:
-            base.on_results(rt, docs)

@@ -207,7 +207,7 @@ class Merge:
         self._keys = SortKeys(rt, order, is_written=False)
         self._at = at
         self._count = len(order)
-        self._parts = parts
+        self.parts = parts
         self._descending = order[0].descending
         self._collated = [(n, orderings[n][0]) for n, one in enumerate(order) if one.is_collated]
 
@@ -224,9 +224,9 @@ class Merge:
 
     def operator(self, after: Any, demand: Demand) -> Operator | None:
         rt = self._rt
-        if len(self._parts) != 1 or self.mapper or self._collated:
+        if len(self.parts) != 1 or self.mapper or self._collated:
             return None
-        ((source, index_read, outer),) = self._parts
+        ((source, index_read, outer),) = self.parts
         if index_read or outer:
             return None
         found = open_set(rt, source, None, demand.with_values)
@@ -256,8 +256,8 @@ class Merge:
         return True, after
 
     def _merged(self, wanted: Wanted | None) -> Iterator[_Row]:
-        is_alone = len(self._parts) == 1
-        merged = [self._rows(part, wanted if is_alone else None) for part in self._parts]
+        is_alone = len(self.parts) == 1
+        merged = [self._rows(part, wanted if is_alone else None) for part in self.parts]
         return merged[0] if len(merged) == 1 else iter(heapq.merge(*merged, key=self._directed))
 
     def _skip_to(self, rows: Iterator[_Row], after: Any) -> bool:

@@ -35,6 +35,7 @@ from faunadb.fql.planner.advisor import Advisor, Base, report_late_filter, repor
 from faunadb.fql.planner.candidates import (
     Candidates,
     Planned,
+    first_index,
     leading_values,
     lookups_of,
     term_values,
@@ -101,7 +102,6 @@ from faunadb.fql.runtime.state import (
     Planner,
     Runtime,
     SetValue,
-    SortedRead,
 )
 from faunadb.fql.syntax.simple import FieldPath
 from faunadb.fql.wire.plans import Unprepared
@@ -115,7 +115,7 @@ class IndexPlanner(Planner):
     """The planner of one query, which uses the indexes of user collections."""
 
     def __init__(self) -> None:
-        self._statements = Statements()
+        self.statements = Statements()
         self._roles: dict[tuple[Any, ...], Formula] = {}
         # The replacement of each recent set, so that its operands are evaluated only once. An entry
         # keeps the objects of its key alive.
@@ -127,7 +127,20 @@ class IndexPlanner(Planner):
     def groups(
         self, rt: Runtime, sets: Sequence[SetValue], count: int, demand: Demand
     ) -> Groups | None:
-        return read_groups(rt, sets, count, demand, self._statements, self._role_formula)
+        return read_groups(rt, self, sets, count, demand)
+
+    def preferred_index(self, rt: Runtime, source: SetValue, goal: Goal) -> IndexDefinition | None:
+        """Plan `source`, and return the index that its read would try first, if there is one."""
+        if type(source) is OrderSet:
+            if (merge := self.sorted(rt, source, None)) is None:
+                return None
+            return first_index(rt, merge.parts[0].source)
+        # A call that a filter has narrowed is planned again when it is read.
+        while type(source) is WhereSet:
+            if (planned := self._replacement(rt, source, goal)) is source:
+                break
+            source = planned
+        return first_index(rt, source)
 
     def has_element(self, rt: Runtime, source: SetValue) -> bool:
         if type(source) is WhereSet:
@@ -139,7 +152,7 @@ class IndexPlanner(Planner):
         known = self._bound.get(key)
         if known is not None and (known[0] is source or goal != ANY_ORDER):
             return known[0]
-        binding = self._statements.bind(rt, source, goal) if type(source) is WhereSet else None
+        binding = self.statements.bind(rt, source, goal) if type(source) is WhereSet else None
         if binding is not None and (planned := binding.as_set(rt)) is not None:
             is_in_order = goal == ID_ORDER
             if rt.hints is not None:
@@ -157,7 +170,7 @@ class IndexPlanner(Planner):
             self._bound[key] = planned, source, rt.context
         return planned
 
-    def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedRead | None:
+    def sorted(self, rt: Runtime, source: SetValue, after: Any) -> Merge | None:
         assert isinstance(source, OrderSet)
         (key, descending), *others = source.orderings or BY_VALUE
         inner = source.source
@@ -232,7 +245,7 @@ class IndexPlanner(Planner):
             selectors = [] if goal is COUNT else [(one, report.at) for one in report.functions]
             index = None
             try:
-                binding = self._statements.bind(rt, source, goal, selectors)
+                binding = self.statements.bind(rt, source, goal, selectors)
                 index = binding.plan.index if binding else None
                 if goal and binding and (total := binding.total(rt, goal)) is not None:
                     if rt.hints is not None:
@@ -282,7 +295,7 @@ class IndexPlanner(Planner):
         count = 0
         keys = [(function, source.at) for function, _ in source.orderings]
         for inner, outer in concatenated(rt, source.source, ()):
-            binding = self._statements.bind(rt, inner, order, keys)
+            binding = self.statements.bind(rt, inner, order, keys)
             found = None
             if selection := self._selection(rt, inner, binding):
                 found = selection.in_order(source, order, start, None if outer else start_id)
@@ -304,12 +317,12 @@ class IndexPlanner(Planner):
         if (coll := rt.schema.collections.get(source.coll)) is None:
             return None
         fields = Fields(rt, coll, rt.context_for(source.author), read_time(rt, source.at))
-        selection = _Selection(rt, source, filters[::-1], fields, self._role_formula, binding)
+        selection = _Selection(rt, source, filters[::-1], fields, self.role_formula, binding)
         if binding is None and (filters or fields.is_free):
-            selection.cause = self._statements.cause
+            selection.cause = self.statements.cause
         return selection
 
-    def _role_formula(self, rt: Runtime, fields: Fields, derive: Any = role_formula) -> Formula:
+    def role_formula(self, rt: Runtime, fields: Fields, derive: Any = role_formula) -> Formula:
         """Return the formula of the reader's privilege, which is evaluated once between writes."""
         if fields.is_free:
             return EVERYTHING
