@@ -47,6 +47,7 @@ from faunadb.fql.runtime.budget import NODES_PER_STEP
 from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.display import display, joined
 from faunadb.fql.runtime.documents import computed_field_code, computed_field_names
+from faunadb.fql.runtime.interfaces import BatchBody
 from faunadb.fql.runtime.operators import at_time, unary
 from faunadb.fql.runtime.program import Uses, uses_of
 from faunadb.fql.runtime.registry import METHODS, Method
@@ -68,7 +69,7 @@ from faunadb.fql.syntax.simple import THIS, placeholder_name
 _NOT_KNOWN = object()
 
 
-class ColumnCode:
+class ColumnCode(BatchBody):
     """The `body` of a function, with the names of its `parameters`.
 
     `functions` has the compiled lambdas and projections in the body, by the `id` of their nodes.

@@ -33,6 +33,7 @@ from faunadb.fql.executor.sets import (
     parts_of,
 )
 from faunadb.fql.runtime.documents import computed_field_names
+from faunadb.fql.runtime.interfaces import HintCollector
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Collection, Doc, Lambda, LogLine, Module, Runtime, SetValue
 from faunadb.text import MESSAGE, SUMMARY
@@ -78,7 +79,7 @@ class _LargeRead:
     documents: int = 0
 
 
-class Hints:
+class Hints(HintCollector):
     """The hints of one query, in the order in which they occurred. `site` is the whole query."""
 
     __slots__ = (

@@ -135,7 +135,8 @@ def read_groups(rt: Runtime, sets: Sequence[Any], count: int, demand: Demand) ->
     first = sets[0]
     kind = type(first)
     if kind not in (MapSet, TakeSet, GroupSet):
-        return rt.planner.groups(rt, sets, count, demand)
+        found: Groups | None = rt.planner.groups(rt, sets, count, demand)
+        return found
     if not are_alike(sets):
         return None
     sources = list(map(_source_of, sets))

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from faunadb.fql.executor.aggregates import Report
-from faunadb.fql.executor.hints import SCAN_METHODS, Hints, reads_database
+from faunadb.fql.executor.hints import SCAN_METHODS, reads_database
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, IndexSet, WhereSet
 from faunadb.fql.planner import totals
@@ -20,6 +20,7 @@ from faunadb.fql.planner.outlines import OutlineFields, Outliner, joined
 from faunadb.fql.planner.prepared.binding import FILTERS_MAX
 from faunadb.fql.planner.reading import Source
 from faunadb.fql.runtime.authorization import read_grant
+from faunadb.fql.runtime.interfaces import HintCollector
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Lambda, Runtime, SetValue
 from faunadb.fql.wire.plans import Unprepared, index_name
@@ -29,7 +30,7 @@ from faunadb.text import MESSAGE
 Base = AllSet | IndexSet | SearchSet
 
 
-def report_late_filter(hints: Hints, source: SetValue) -> None:
+def report_late_filter(hints: HintCollector, source: SetValue) -> None:
     """Record the cause of a read whose `where` follows another method."""
     if isinstance(source, WhereSet):
         inner = source.source
@@ -41,7 +42,7 @@ def report_late_filter(hints: Hints, source: SetValue) -> None:
 
 
 def report_scan(
-    rt: Runtime, hints: Hints, scan: AllSet, cause: str, functions: Sequence[Any]
+    rt: Runtime, hints: HintCollector, scan: AllSet, cause: str, functions: Sequence[Any]
 ) -> None:
     """Record why `scan` may be read in full, at the call that received `functions`."""
     coll = rt.schema.collections.get(scan.coll)
@@ -49,12 +50,12 @@ def report_scan(
         hints.on_scan(scan, coll.name, cause, _site(hints, functions))
 
 
-def _report_filter(hints: Hints, one: WhereSet, cause: str) -> None:
+def _report_filter(hints: HintCollector, one: WhereSet, cause: str) -> None:
     if type(one.function) is Lambda:
         hints.on_filter(one.function, cause, _site(hints, [one.function]))
 
 
-def _site(hints: Hints, functions: Sequence[Any]) -> Site:
+def _site(hints: HintCollector, functions: Sequence[Any]) -> Site:
     """Return the call that received the first of `functions`, or else the whole query."""
     site = functions[0].code.site if functions and type(functions[0]) is Lambda else None
     return site or hints.site
@@ -66,7 +67,12 @@ class Advisor:
     __slots__ = ("_base", "_fields", "_filters", "_functions", "_hints", "_rt")
 
     def __init__(
-        self, rt: Runtime, hints: Hints, base: Base, filters: Sequence[WhereSet], fields: Fields
+        self,
+        rt: Runtime,
+        hints: HintCollector,
+        base: Base,
+        filters: Sequence[WhereSet],
+        fields: Fields,
     ) -> None:
         self._rt = rt
         self._hints = hints

@@ -16,7 +16,7 @@ from typing import Any
 
 from faunadb.fql.executor.aggregates import Report
 from faunadb.fql.executor.batches.operators import Demand
-from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS, Hints
+from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
@@ -96,6 +96,7 @@ from faunadb.fql.planner.prepared.plans import (
 from faunadb.fql.planner.reading import ByIndex, ByScore, BySortKey, Source
 from faunadb.fql.planner.rewrites import with_selector
 from faunadb.fql.runtime.authorization import read_grant
+from faunadb.fql.runtime.interfaces import HintCollector
 from faunadb.fql.runtime.state import (
     READ,
     Context,
@@ -335,7 +336,7 @@ class IndexPlanner(Planner):
         return found
 
 
-def _advisor_of(rt: Runtime, hints: Hints, binding: Binding) -> Advisor:
+def _advisor_of(rt: Runtime, hints: HintCollector, binding: Binding) -> Advisor:
     fields = Fields(rt, rt.schema.collections[binding.base.coll], binding.reader, binding.at)
     return Advisor(rt, hints, binding.base, binding.filters, fields)
 

@@ -26,6 +26,7 @@ from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
 from faunadb.fql.planner.constraints import member_key
 from faunadb.fql.runtime.authorization import current_read_grant, predicate_holds
 from faunadb.fql.runtime.documents import from_stored
+from faunadb.fql.runtime.interfaces import SharedPredicateWork
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import READ, SERVER_ROLES, Doc, LambdaCode, Runtime, UserFunction
 from faunadb.fql.syntax import nodes
@@ -92,7 +93,7 @@ class _StandIn:
         return object() if value is _UNEQUAL else from_stored(value, rt, doc.at)
 
 
-class PredicateCache:
+class PredicateCache(SharedPredicateWork):
     """The value of `Runtime.predicates`. It keeps no iterator and no reference to the runtime."""
 
     __slots__ = ("_bytes_end", "_entries", "_size", "_view")

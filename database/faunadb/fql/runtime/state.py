@@ -14,6 +14,10 @@ A value that runs code or reads documents records its `author`: the `Context` in
 created. `Runtime.context_for` derives the privileges with which it is used, so that a value does
 not gain a function's role by being passed to that function.
 
+This module imports neither the executor nor the planner. `interfaces.py` describes the objects that
+they attach to a query. `Demand`, `Wanted`, `Operator` and `Groups` belong to the executor, and only
+pass through the signatures here, as `Any`.
+
 Note: a `Doc` caches the version that it read only until the query's next write. The safety rules
 cited here are in `docs/internals/safety.md`.
 """
@@ -41,11 +45,7 @@ from faunadb.model.values import Ref
 
 if TYPE_CHECKING:
     from faunadb.fql.auth.password_state import PasswordState
-    from faunadb.fql.executor.batches.operators import Demand, Operator, Wanted
-    from faunadb.fql.executor.column_expressions import ColumnCode
-    from faunadb.fql.executor.hints import Hints
-    from faunadb.fql.executor.subqueries import Groups
-    from faunadb.fql.planner.predicates import PredicateCache
+    from faunadb.fql.runtime.interfaces import BatchBody, HintCollector, SharedPredicateWork
     from faunadb.fql.runtime.login_budget import LoginBudget
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
@@ -258,7 +258,7 @@ class LambdaCode:
         lets: int,
         steps: int,
         body: Code,
-        columns: "ColumnCode",
+        columns: "BatchBody",
         text: Callable[[], str],
         source: str,
         site: tuple[str, tuple[int, int]] | None = None,
@@ -358,8 +358,8 @@ class SetValue:
         """Return the first result of `elements`, or None. An index finds it without a scan."""
         return next(self.elements(rt, None), None)
 
-    def operator(self, rt: "Runtime", after: Any, demand: "Demand") -> "Operator | None":  # noqa: ARG002
-        """Return the results of `elements` in batches, or None if the set has no operator."""
+    def operator(self, rt: "Runtime", after: Any, demand: Any) -> Any:  # noqa: ARG002
+        """Return an `Operator` with the results of `elements`, or None if the set has none."""
         return None
 
     def reverse(self) -> "SetValue":
@@ -489,15 +489,15 @@ SortedPrefix = Generator[tuple[Any, Any], None, tuple[bool, Any]]
 class SortedRead(Protocol):
     """One read of a sorted set from indexes."""
 
-    def elements(self, after: Any, wanted: "Wanted | None") -> SortedPrefix:
+    def elements(self, after: Any, wanted: Any) -> SortedPrefix:
         """Yield the elements after a position, for as long as they need not be sorted.
 
-        With `wanted`, its filters may run in batches.
+        `wanted` is a `Wanted` or None. With one, its filters may run in batches.
         """
         ...
 
-    def operator(self, after: Any, demand: "Demand") -> "Operator | None":
-        """Return all elements after a position in batches, or None if they are merged by row."""
+    def operator(self, after: Any, demand: Any) -> Any:
+        """Return an `Operator` for all elements after a position, or None to merge them by row."""
         ...
 
 
@@ -517,9 +517,9 @@ class Planner:
         rt: "Runtime",  # noqa: ARG002
         sets: Sequence[SetValue],  # noqa: ARG002
         count: int,  # noqa: ARG002
-        demand: "Demand",  # noqa: ARG002
-    ) -> "Groups | None":
-        """Read up to `count` elements of all sets together, or return None if that fails."""
+        demand: Any,  # noqa: ARG002
+    ) -> Any:
+        """Return the `Groups` with up to `count` elements of each set, or None if that fails."""
         return None
 
     def has_element(self, rt: "Runtime", source: SetValue) -> bool:
@@ -578,7 +578,7 @@ class Runtime:
     specialized: dict[tuple[Any, ...], LambdaCode] = field(default_factory=dict)
     # The cache of `authorization`.
     grants: dict[tuple[tuple[str, ...], str, int], Any] = field(default_factory=dict)
-    hints: "Hints | None" = None  # Set for performance hints, plans, or a sample of the plan.
+    hints: "HintCollector | None" = None  # Set for hints, plans, or a sample of the plan.
     # The (operation, collection, index) of every read of a set, and those that the caller may see.
     # The latter is None unless the caller asked for them.
     plan: dict[tuple[str, str, str], None] = field(default_factory=dict)
@@ -620,7 +620,7 @@ class Runtime:
     window_end: int = 0  # The value of `reads` at which `window_bytes` starts again.
     window_bytes: int = 0  # See `WINDOW_BYTES_MAX`.
     in_predicate: bool = False  # True while a role predicate runs.
-    predicates: "PredicateCache | None" = None  # With None, each predicate is evaluated in full.
+    predicates: "SharedPredicateWork | None" = None  # With None, predicates are evaluated in full.
     unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
     write_plans: dict[object, Any] = field(default_factory=dict)  # The cache of `write_plan`.
     has_secrets: bool | None = None  # The cache of `identities`.

@@ -197,7 +197,8 @@ def invoke(
     rt.context = memo.setdefault(_CONTEXT, context)
     rt.depth += 1
     try:
-        return code.columns(rt, code, [*captured, *arguments], memo)
+        found: Column = code.columns(rt, code, [*captured, *arguments], memo)
+        return found
     finally:
         rt.depth -= 1
         rt.context = saved
