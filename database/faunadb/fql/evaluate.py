@@ -210,7 +210,7 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
         check_schema_types(rt)
         log_schema_warnings(rt, is_push=False)
     except QueryError as error:
-        error.source, error.span = rt.definition_site or (error.source, span)
+        error.source, error.span = rt.schema_edit.site or (error.source, span)
         raise
 
 

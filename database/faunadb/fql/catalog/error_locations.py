@@ -33,8 +33,8 @@ _QUOTED = re.compile("`([^`]+)`")
 
 def run_deferred_checks(rt: Runtime) -> None:
     """Raise `constraint_failure` if a function or key refers to a missing role or database."""
-    checks = rt.deferred_checks
-    rt.deferred_checks = ()
+    checks = rt.schema_edit.deferred_checks
+    rt.schema_edit.deferred_checks = ()
     for check in checks:
         check(rt)
 

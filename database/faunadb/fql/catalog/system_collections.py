@@ -192,7 +192,7 @@ def _check_references_later(rt: Runtime, doc: Doc, action: str, subject: str) ->
 
     doc_id = doc.id
     if doc.coll in (SystemCollection.FUNCTION, SystemCollection.KEY):
-        rt.deferred_checks += (check,)
+        rt.schema_edit.deferred_checks += (check,)
 
 
 def _with_writer(rt: Runtime, stored: Fields, given: Fields) -> Fields:
@@ -223,7 +223,7 @@ def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step
 
     The documents have the active definition, even if `old` is the staged one.
     """
-    if old.coll != SystemCollection.COLLECTION or rt.is_importing:
+    if old.coll != SystemCollection.COLLECTION or rt.schema_edit.is_importing:
         return ()  # An import only creates collections, whose documents need no migration.
     active = active_view(rt.view).get(old.coll, old.id)
     before = None if active is None else active.data
@@ -287,9 +287,9 @@ def write(
             )
         rt.changed.add(("definition", doc.id))
     found = rt.view.catalog.put_definition(doc.coll, doc.id, stored, steps)
-    rt.previous_definitions.setdefault((doc.coll, doc.id), old)
+    rt.schema_edit.previous_definitions.setdefault((doc.coll, doc.id), old)
     rt.redefined[doc.coll, doc.id] = found
-    rt.definition_site = None
+    rt.schema_edit.site = None
     record_write(rt)
 
 
@@ -395,7 +395,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
         stored = _with_writer(rt, stored, data)
     write(rt, updated, stored, migration_steps(rt, stored, document), document.data)
     _check_references_later(rt, updated, "update", describe_definition(rt, doc))
-    rt.former_names |= _names(document)
+    rt.schema_edit.former_names |= _names(document)
     if doc.name is not None and stored["name"] != document.data["name"]:
         own_writes = rt.own_writes  # The number of roles and keys that change stays hidden.
         rename_references(rt, doc.coll, str(document.data["name"]), stored["name"])
@@ -476,9 +476,10 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
     if document is None:
         raise not_found_error(rt, doc)
     authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
-    rt.former_names |= _names(document)
+    rt.schema_edit.former_names |= _names(document)
     if doc.coll == SystemCollection.ROLE:
-        rt.deferred_checks += (partial(check_role_unused, name=str(document.data["name"])),)
+        check = partial(check_role_unused, name=str(document.data["name"]))
+        rt.schema_edit.deferred_checks += (check,)
     if doc.coll == SystemCollection.COLLECTION:
         if rt.context.protected:
             subject = describe_definition(rt, doc)
@@ -491,7 +492,8 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
     if doc.coll == SystemCollection.DATABASE:
         for key in child_database_keys(rt, str(document.data["name"])):
             rt.view.catalog.delete_definition(key.coll, key.id)
-    rt.redefined[doc.coll, document.id] = rt.definition_site = None
+    rt.redefined[doc.coll, document.id] = None
+    rt.schema_edit.site = None
     rt.view.catalog.delete_definition(doc.coll, document.id)
     record_write(rt)
     return Doc(doc.coll, document.id, name=doc.name, cause="deleted")

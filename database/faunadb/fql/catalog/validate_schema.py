@@ -85,7 +85,7 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
     roles = _definitions(rt, SystemCollection.ROLE)
     providers = _definitions(rt, SystemCollection.ACCESS_PROVIDER)
     resources = types | SYSTEM_BY_NAME.keys()
-    before = rt.schema.names.keys() | rt.schema.roles.keys() | rt.former_names
+    before = rt.schema.names.keys() | rt.schema.roles.keys() | rt.schema_edit.former_names
     removed = frozenset(before - types - functions - _names(roles))
     return [
         *_type_name_conflicts(rt, collections),
@@ -94,7 +94,7 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
         *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
         *_new_errors(rt, roles, removed, resources, _membership_problems),
         *_new_errors(rt, roles, removed, resources | functions, _privilege_problems),
-        *_new_errors(rt, roles, rt.former_names, None, _duplicate_problems),
+        *_new_errors(rt, roles, rt.schema_edit.former_names, None, _duplicate_problems),
         *_new_errors(rt, function_definitions, frozenset(), None, _arity_problems),
         *_new_errors(rt, providers, removed, _names(roles), _provider_problems),
     ]

@@ -622,8 +622,8 @@ def _track_definition_site(code: Code, site: Site) -> Code:
 
     def run(rt: Runtime, frame: Frame) -> Any:
         value = code(rt, frame)
-        if rt.definition_site is None and rt.redefined:
-            rt.definition_site = site
+        if rt.redefined and rt.schema_edit.site is None:
+            rt.schema_edit.site = site
         return value
 
     return run

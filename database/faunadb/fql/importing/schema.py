@@ -137,7 +137,7 @@ def _apply(rt: Runtime, files: Files, notes: Notes) -> list[Change]:
     parsed = parse_files(files)
     context = rt.context
     rt.context = context.child(typechecked=False)
-    rt.is_importing = True
+    rt.schema_edit.is_importing = True
     changes = write_definitions(rt, parsed, files, locate_errors=True)
     errors = find_schema_errors(rt)
     # Without type checking, the errors of roles and access providers are names that do not exist.

@@ -41,7 +41,7 @@ def is_legacy_name(name: str) -> bool:
 def is_accepted_as_is(rt: Runtime, name: str, old: Document | None) -> bool:
     """Return whether `name` need not be an identifier, because it is imported or unchanged."""
     return (old is not None and old.data["name"] == name) or (
-        rt.is_importing and is_legacy_name(name)
+        rt.schema_edit.is_importing and is_legacy_name(name)
     )
 
 
@@ -84,7 +84,7 @@ def names_failures(
         name = data.get(field)
         if name is None or (old is not None and old.data.get(field) == name):
             continue
-        is_legacy = rt.is_importing and (kind, field) == ("Collection", "name")
+        is_legacy = rt.schema_edit.is_importing and (kind, field) == ("Collection", "name")
         # Privileges name collections, so none may ever have the name of a system collection.
         is_legacy = is_legacy and is_legacy_name(name) and name not in SYSTEM_BY_NAME
         check = duplicate_name_failure if is_legacy else global_failure

@@ -545,6 +545,20 @@ class Planner:
         return scan()
 
 
+@dataclass(slots=True, eq=False)
+class SchemaEdit:
+    """The state that only a query which writes definitions needs, to validate them at its end."""
+
+    # The call that most recently wrote a definition. Schema errors are reported there.
+    site: tuple[str, tuple[int, int]] | None = None
+    # The checks of references that the rest of the query can still make valid. Each may raise.
+    deferred_checks: tuple[Callable[["Runtime"], None], ...] = ()
+    # The fields that each of `Runtime.redefined` had before the query, or None if it is new.
+    previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
+    former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
+    is_importing: bool = False  # True while an imported schema is written, which may be outdated.
+
+
 @dataclass(slots=True, eq=False, repr=False)
 class Runtime:
     """The mutable state of one running query.
@@ -562,8 +576,6 @@ class Runtime:
     # `check_budget` is due when `steps_left` falls below this, which is never negative.
     checkpoint: int = field(init=False)
     schema: Schema = field(init=False)  # Always `view.schema`.
-    # The call that most recently wrote a definition. Schema errors are reported there.
-    definition_site: tuple[str, tuple[int, int]] | None = None
     depth: int = 0
     effect_limit: int = WRITE  # The strongest effect that is currently allowed.
     effect_scope: str = ""  # The construct that set the limit, for error messages.
@@ -593,11 +605,7 @@ class Runtime:
     # The definitions written, by (system collection, ID). The value is the new definition with its
     # index statuses for a collection, and None otherwise.
     redefined: dict[tuple[int, int], CollectionDefinition | None] = field(default_factory=dict)
-    # The checks of references that the rest of the query can still make valid. Each may raise.
-    deferred_checks: tuple[Callable[["Runtime"], None], ...] = ()
-    # The fields that each definition in `redefined` had before the query, or None if it is new.
-    previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
-    former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
+    _schema_edit: SchemaEdit | None = None
     writes: int = 0
     bytes_charged: int = 0
     caller: Context = field(init=False)  # The root of the tree of contexts.
@@ -612,7 +620,6 @@ class Runtime:
     login: "LoginBudget | None" = None  # Set while `steps_left` are those of that budget.
     data_steps: int = 0  # Those that `charge_data` has charged.
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
-    is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     # True during a read in batches, False while the plain evaluator repeats one, and else None.
     is_batched: bool | None = None
     may_read_ahead: bool = False  # A filter may read more rows than the query needs.
@@ -632,6 +639,13 @@ class Runtime:
         self.checkpoint = self.steps_left - CLOCK_STEPS if self.steps_left > CLOCK_STEPS else 0
         self.caller = self.context
         self.exact_stats = self.context.role in SERVER_ROLES
+
+    @property
+    def schema_edit(self) -> SchemaEdit:
+        """Return the state of the writes to definitions, which is created when it is first used."""
+        if self._schema_edit is None:
+            self._schema_edit = SchemaEdit()
+        return self._schema_edit
 
     def context_for(self, author: Context | None) -> Context:
         """Return the context in which to use a value that `author` created.

@@ -114,7 +114,8 @@ def _apply(
         for change in _in_write_order(changes):
             with writing(change):
                 _write(rt, change)
-                if not rt.is_importing:  # A role that was written in FQL v4 is not in the files.
+                # A role that was written in FQL v4 is not in the files.
+                if not rt.schema_edit.is_importing:
                     run_deferred_checks(rt)
     except MigrationError as error:
         key = (SystemCollection.COLLECTION, error.name)

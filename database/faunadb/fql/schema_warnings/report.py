@@ -20,7 +20,7 @@ def log_schema_warnings(rt: Runtime, *, is_push: bool) -> None:
     Only a push warns of removed names. Files remove a name by omitting it, but a query states it.
     """
     if rt.caller.sees_schema:
-        source, span = rt.definition_site or ("*query*", (0, 0))
+        source, span = rt.schema_edit.site or ("*query*", (0, 0))
         rt.log += [
             LogLine(text, span, long=True, source=source, severity="warning")
             for text in MESSAGE.take(_warnings(rt, is_push=is_push))

@@ -57,7 +57,7 @@ def check_schema_types(rt: Runtime) -> None:
     if any(coll == SystemCollection.ROLE for coll, _ in rt.redefined):
         _log_role_warnings(rt, null_warnings)
     inherited = rt.context.typechecked
-    for (coll, number), old in rt.previous_definitions.items():
+    for (coll, number), old in rt.schema_edit.previous_definitions.items():
         if coll == SystemCollection.DATABASE and old and not old.get("typechecked", inherited):
             database = rt.view.get(coll, number)
             if database is not None and database.data.get("typechecked", inherited):
@@ -77,7 +77,7 @@ def _log_role_warnings(rt: Runtime, *kinds: Callable[..., Iterator[str]]) -> Non
     definitions = _definitions(rt, rt.view) if rt.caller.role == "admin" else []
     if any(one.coll == SystemCollection.ROLE for one in definitions):
         schema = declared_schema(rt.schema.scope, definitions, rt.charge)
-        source, span = rt.definition_site or ("*query*", (0, 0))
+        source, span = rt.schema_edit.site or ("*query*", (0, 0))
         rt.log += [
             LogLine(text, span, long=True, source=source, severity="warning")
             for text in MESSAGE.take(
@@ -91,7 +91,7 @@ def _log_warnings(rt: Runtime, findings: list[Finding]) -> list[Finding]:
     hidden = () if rt.caller.role == "admin" else ADMIN_ONLY_COLLECTIONS
     visible = [error for error, _ in findings if rt.caller.sees_schema and error.coll not in hidden]
     warnings = [error for error in visible if error.is_warning]
-    source, span = rt.definition_site or ("*query*", (0, 0))
+    source, span = rt.schema_edit.site or ("*query*", (0, 0))
     rt.log += [
         LogLine(warning_text(warning), span, long=True, source=source, severity="warning")
         for warning in warnings[:_WARNINGS_MAX]
@@ -132,7 +132,7 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
     if not rt.context.typechecked or not any(coll in KINDS for coll, _ in rt.redefined):
         return []
     # Only a change to an existing collection or function can break another definition.
-    created = {key for key, old in rt.previous_definitions.items() if old is None}
+    created = {key for key, old in rt.schema_edit.previous_definitions.items() if old is None}
     affects_others = any(
         coll in (SystemCollection.COLLECTION, SystemCollection.FUNCTION)
         for coll, _ in rt.redefined.keys() - created
@@ -147,7 +147,7 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
     known: Counter[Any] = Counter()
     for document in checked:
         key = document.coll, document.id
-        old = rt.previous_definitions.get(key, document.data)
+        old = rt.schema_edit.previous_definitions.get(key, document.data)
         for error in () if old is None else definition_errors(types, key, old):
             known.update(_fingerprints(key, error))
     findings = []
