@@ -1,14 +1,49 @@
-"""The call stacks in ARCHITECTURE.md name methods that exist."""
+"""The names, the paths and the call stacks in ARCHITECTURE.md exist in the source."""
 
 import ast
 import re
+from functools import cache
 
 import pytest
 
 from stage_runner import ROOT
 
-STACKS = re.findall(r"```stack\n(.*?)```", (ROOT / "ARCHITECTURE.md").read_text(), re.DOTALL)
+TEXT = (ROOT / "ARCHITECTURE.md").read_text()
+STACKS = re.findall(r"```stack\n(.*?)```", TEXT, re.DOTALL)
 FRAMES = [tuple(line.split()) for stack in STACKS for line in stack.splitlines()]
+CODE = sorted(set(re.findall(r"`([^`]+)`", re.sub(r"```.*?```", "", TEXT, flags=re.DOTALL))))
+PATHS = [one for one in CODE if re.fullmatch(r"[\w./-]*(/|\.(py|ts|md|yaml|json|txt))", one)]
+NAMES = [one for one in CODE if one not in PATHS and re.fullmatch(r"\w[\w.]*(\(.*\))?", one)]
+PACKAGES = [
+    "database/faunadb",
+    "database/faunadb_sim",
+    "operator/fauna_operator",
+    "operator/fauna_plugin",
+    "clients/python/fauna_client",
+]
+
+
+@cache
+def source_words() -> set[str]:
+    files = [file for package in PACKAGES for file in (ROOT / package).rglob("*.py")]
+    return {word for file in files for word in re.findall(r"\w+", file.read_text())}
+
+
+def test_each_identifier_in_code_font_occurs_in_the_source() -> None:
+    words = {word for name in NAMES for word in re.findall(r"[A-Za-z_]\w*", name)}
+
+    assert "SetValue" in words
+    assert set() == words - source_words()
+
+
+def test_each_path_in_code_font_exists() -> None:
+    """A path may be relative to any folder of a package, because each section names its own."""
+    folders = [ROOT, ROOT / "clients/typescript/src"]
+    folders += [folder for package in PACKAGES for folder in (ROOT / package).glob("**/")]
+    folders += [(ROOT / package).parent for package in PACKAGES]
+
+    assert "runtime/state.py" in PATHS
+    assert [] == [path for path in PATHS if not any((one / path).exists() for one in folders)]
 
 
 def test_architecture_has_its_stacks() -> None:

@@ -1,4 +1,4 @@
-"""The FaunaCluster resource. Its status and the parts of its spec are in `cluster_*.py`."""
+"""The FaunaCluster resource. Its status and the parts of its spec are in the modules beside it."""
 
 from typing import Annotated
 
