@@ -122,7 +122,7 @@ MUTATIONS = (
         file="node/leader/leader.py",
         old="after=write.query.tenant.path",
         new="",
-        test=f"{TESTS}::test_write_waits_for_one_staged_commit_of_another_tenant",
+        test=f"{TESTS}::test_write_overtakes_the_queued_commits_of_another_tenant",
     ),
     Mutation(
         name="final entries do not count against the size",

@@ -457,7 +457,7 @@ def test_commit_of_many_documents_takes_steps_and_holds_only_writes(
     world.check()
 
 
-def test_write_waits_for_one_staged_commit_of_another_tenant() -> None:
+def test_write_overtakes_the_queued_commits_of_another_tenant() -> None:
     world = World(BY_C, c=OPEN)
     world.data('Database.create({name: "busy"}).name')
     busy = Caller(path=("busy",))
@@ -469,12 +469,10 @@ def test_write_waits_for_one_staged_commit_of_another_tenant() -> None:
     text = f"Set.sequence(0, {2 * tip.STEP_DOCUMENTS_MAX}).forEach(_ => E.create({{{OPENING}}}))"
 
     large: Any = [world.leader.submit(query(text, caller=busy)) for _ in range(12)]
-    waiting = [outcomes for outcomes in large if not outcomes]
     small: Any = world.leader.submit(query("E.create({t: 0, from: 1}).id"))
     world.cluster.pump()
 
-    assert len(waiting) > 5
-    assert sum(each[0].txn_ts < small[0].txn_ts for each in waiting) <= 2  # One may be in the log.
+    assert sum(each[0].txn_ts < small[0].txn_ts for each in large) <= len(large) // 4
 
 
 def test_commit_stops_computing_entries_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
