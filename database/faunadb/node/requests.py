@@ -287,7 +287,7 @@ class LoadStep(RequestKind, frozen=True, tag=9):
     actor: Actor
     source: str
     available_bytes: int
-    cluster_id: str
+    cluster_id: str = ""
 
     access = Access.WRITE
     denied_action = ""
