@@ -28,10 +28,10 @@ operations:
     bytecodes_by_package: {api: 1895, cache: 172, disk: 1270, errors: 5, failures: 4, fql: 4238, histogram: 147, model: 29, net: 167, node: 6474, other: 864, ports: 8, raft: 1237, server: 142, state_machine: 16,
       store: 8353, syscalls: 75}
   distinct terms:
-    reason: Requests are admitted by waiting time, counted by shape and carried in one record. TLS runs in time slices, and predicates share their work.
-    counts: {allocated_bytes: 180172, bytecodes: 26599, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 1741, cache: 154, disk: 4169, errors: 5, failures: 4, fql: 7171, histogram: 150, model: 122, net: 63, node: 7000, other: 484, ports: 8, raft: 1237, server: 137, state_machine: 16,
-      store: 4065, syscalls: 75}
+    reason: Filters read ahead, and a reconcile reads less and also plans for drains.
+    counts: {allocated_bytes: 179777, bytecodes: 27403, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 2175, cache: 154, disk: 3990, errors: 5, failures: 4, fql: 7353, histogram: 150, model: 122, net: 167, node: 7467, other: 460, ports: 8, raft: 1237, server: 145, state_machine: 16,
+      store: 3878, syscalls: 75}
   16 concurrent reads:
     reason: Every request head goes through the parser, and each turn is measured.
     counts: {allocated_bytes: 39178, bytecodes: 8416, syncs: 0.025, system_calls: 2.612}
@@ -76,10 +76,10 @@ operations:
     bytecodes_by_package: {api: 2167, cache: 227, disk: 347, errors: 1, fql: 3402, histogram: 92, model: 107, net: 167, node: 4982, other: 287, ports: 2, raft: 784, server: 48, state_machine: 13, store: 766,
       syscalls: 50}
   scan under a role predicate:
-    reason: Sets are read in batches.
-    counts: {allocated_bytes: 5312638, bytecodes: 163529, syncs: 1.0, system_calls: 57.5}
-    bytecodes_by_package: {api: 1937, cache: 320, disk: 5098, errors: 24, failures: 18, fql: 76029, histogram: 392, model: 1766, net: 167, node: 17074, other: 2172, ports: 38, raft: 3622, server: 1056,
-      state_machine: 27, store: 53580, syscalls: 209}
+    reason: Filters read ahead, and a reconcile reads less and also plans for drains.
+    counts: {allocated_bytes: 4799446, bytecodes: 189010, syncs: 1.0, system_calls: 61.5}
+    bytecodes_by_package: {api: 2217, cache: 320, disk: 5098, errors: 24, failures: 18, fql: 103483, histogram: 392, model: 1356, net: 167, node: 16874, other: 1927, ports: 38, raft: 3622, server: 1105,
+      state_machine: 27, store: 52130, syscalls: 209}
   idle second:
     reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
     counts: {allocated_bytes: 617105, bytecodes: 76290, system_calls: 96.3}
@@ -126,6 +126,6 @@ operations:
     bytecodes_by_package: {api: 1902, cache: 387, disk: 19333, errors: 10, failures: 7, fql: 113466, histogram: 215, model: 4691, net: 167, node: 16540, other: 2887, ports: 15, raft: 1860, server: 269,
       state_machine: 19, store: 37583, syscalls: 109}
   idle reconcile:
-    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
-    counts: {allocated_bytes: 1253147, bytecodes: 116537, requests: 18.0, system_calls: 8.0}
-    bytecodes_by_package: {clients: 191, controllers: 33723, model: 34161, other: 29750, pki: 1076, render: 15999, runtime: 1637}
+    reason: Filters read ahead, and a reconcile reads less and also plans for drains.
+    counts: {allocated_bytes: 1306903, bytecodes: 121415, requests: 14.0, system_calls: 8.0}
+    bytecodes_by_package: {clients: 190, controllers: 35954, model: 37421, other: 28891, pki: 1091, render: 16195, runtime: 1673}
