@@ -92,7 +92,7 @@ coverage: dev ## measure the branch coverage of the unit tests
 fuzz: dev ## feed INPUTS=100000 random inputs to each decoder
 	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/unit/faunadb/test_decoders.py \
 		tests/unit/faunadb/api/transport/test_server.py::test_random_bytes_do_not_affect_the_server \
-		tests/unit/faunadb/api/transport/test_http2.py
+		tests/unit/faunadb/api/transport/test_known_heads.py tests/unit/faunadb/api/transport/test_http2.py
 
 fuzz-guided: dev ## coverage-guided fuzzing, SECONDS_EACH=60; ONLY=name selects, KEEP=1 saves inputs
 	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(UV_INSTALL) -c constraints.txt --group fuzz

@@ -3,14 +3,14 @@
 python: '3.11'
 operations:
   read by ID:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 53310, bytecodes: 11891, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 2151, cache: 143, disk: 347, errors: 1, fql: 2114, histogram: 90, model: 23, net: 167, node: 4916, other: 271, ports: 2, raft: 784, server: 48, state_machine: 13, store: 770,
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 56641, bytecodes: 11555, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1892, cache: 143, disk: 349, errors: 1, fql: 2108, histogram: 90, model: 23, net: 167, node: 4859, other: 248, ports: 2, raft: 785, server: 46, state_machine: 13, store: 778,
       syscalls: 50}
   read by index:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 62010, bytecodes: 13588, syncs: 0.05, system_calls: 5.075}
-    bytecodes_by_package: {api: 2151, cache: 143, disk: 547, errors: 1, fql: 2988, histogram: 91, model: 53, net: 167, node: 4975, other: 306, ports: 2, raft: 784, server: 48, state_machine: 13, store: 1267,
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 65098, bytecodes: 13272, syncs: 0.05, system_calls: 5.075}
+    bytecodes_by_package: {api: 1892, cache: 143, disk: 550, errors: 1, fql: 2977, histogram: 91, model: 53, net: 167, node: 4918, other: 338, ports: 2, raft: 785, server: 46, state_machine: 13, store: 1246,
       syscalls: 50}
   page with a projection:
     reason: Sets are read in batches.
@@ -33,9 +33,9 @@ operations:
     bytecodes_by_package: {api: 2175, cache: 154, disk: 3990, errors: 5, failures: 4, fql: 7353, histogram: 150, model: 122, net: 167, node: 7467, other: 460, ports: 8, raft: 1237, server: 145, state_machine: 16,
       store: 3878, syscalls: 75}
   16 concurrent reads:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 39178, bytecodes: 8416, syncs: 0.025, system_calls: 2.612}
-    bytecodes_by_package: {api: 2109, cache: 125, disk: 189, fql: 2114, histogram: 68, model: 20, net: 116, node: 2555, other: 252, raft: 116, server: 29, state_machine: 7, store: 707, syscalls: 7}
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 42516, bytecodes: 8079, syncs: 0.025, system_calls: 2.612}
+    bytecodes_by_package: {api: 1850, cache: 125, disk: 190, fql: 2108, histogram: 68, model: 20, net: 116, node: 2498, other: 229, raft: 116, server: 29, state_machine: 7, store: 715, syscalls: 7}
   scan with a filter:
     reason: Sets are read in batches.
     counts: {allocated_bytes: 4099284, bytecodes: 150824, syncs: 1.0, system_calls: 50.0}
@@ -52,28 +52,28 @@ operations:
     bytecodes_by_package: {api: 1921, cache: 260, disk: 5558, errors: 24, failures: 18, fql: 141994, histogram: 398, model: 1705, net: 167, node: 17504, other: 1923, ports: 38, raft: 3622, server: 1191,
       state_machine: 28, store: 48590, syscalls: 209, text: 97}
   update:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 92523, bytecodes: 19615, syncs: 1.025, system_calls: 13.125}
-    bytecodes_by_package: {api: 2151, cache: 258, disk: 1621, errors: 7, fql: 3274, histogram: 126, model: 75, net: 167, node: 7272, other: 272, ports: 59, raft: 1695, server: 146, state_machine: 4, store: 2425,
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 93752, bytecodes: 18852, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1862, cache: 259, disk: 1626, errors: 7, fql: 3230, histogram: 126, model: 75, net: 167, node: 6901, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2409,
       syscalls: 63}
   transfer:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 113880, bytecodes: 23828, syncs: 1.025, system_calls: 13.125}
-    bytecodes_by_package: {api: 2151, cache: 263, disk: 1805, errors: 7, fql: 5709, histogram: 128, model: 91, net: 167, node: 7389, other: 284, ports: 59, raft: 1695, server: 146, state_machine: 4, store: 3868,
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 115307, bytecodes: 23079, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1862, cache: 264, disk: 1809, errors: 7, fql: 5655, histogram: 128, model: 91, net: 167, node: 7020, other: 253, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 3874,
       syscalls: 63}
   create:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 102761, bytecodes: 19743, syncs: 1.025, system_calls: 13.1}
-    bytecodes_by_package: {api: 2151, cache: 258, disk: 1680, errors: 7, fql: 2985, histogram: 126, model: 110, net: 167, node: 7310, other: 272, ports: 59, raft: 1695, server: 146, state_machine: 4, store: 2710,
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 104302, bytecodes: 19011, syncs: 1.025, system_calls: 13.1}
+    bytecodes_by_package: {api: 1862, cache: 259, disk: 1685, errors: 7, fql: 2953, histogram: 126, model: 110, net: 167, node: 6941, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2711,
       syscalls: 63}
   16 concurrent creates:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 65529, bytecodes: 12561, syncs: 0.075, system_calls: 3.013}
-    bytecodes_by_package: {api: 2109, cache: 132, disk: 287, fql: 2985, histogram: 69, model: 164, net: 116, node: 3721, other: 252, ports: 40, raft: 168, server: 35, store: 2473, syscalls: 7}
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 69166, bytecodes: 12225, syncs: 0.075, system_calls: 3.013}
+    bytecodes_by_package: {api: 1850, cache: 132, disk: 288, fql: 2978, histogram: 69, model: 164, net: 116, node: 3660, other: 229, ports: 40, raft: 169, server: 35, store: 2486, syscalls: 7}
   read under a role predicate:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 58852, bytecodes: 13444, syncs: 0.05, system_calls: 5.05}
-    bytecodes_by_package: {api: 2167, cache: 227, disk: 347, errors: 1, fql: 3402, histogram: 92, model: 107, net: 167, node: 4982, other: 287, ports: 2, raft: 784, server: 48, state_machine: 13, store: 766,
+    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
+    counts: {allocated_bytes: 62243, bytecodes: 13093, syncs: 0.05, system_calls: 5.05}
+    bytecodes_by_package: {api: 1908, cache: 227, disk: 350, errors: 1, fql: 3382, histogram: 92, model: 107, net: 167, node: 4925, other: 264, ports: 2, raft: 785, server: 46, state_machine: 13, store: 774,
       syscalls: 50}
   scan under a role predicate:
     reason: Filters read ahead, and a reconcile reads less and also plans for drains.
@@ -106,15 +106,15 @@ operations:
     bytecodes_by_package: {api: 1092, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 32118, node: 101378, other: 19462, ports: 190, raft: 50915, server: 12554, state_machine: 177,
       store: 4171, syscalls: 1370}
   create with one more index:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 111710, bytecodes: 21171, syncs: 1.05, system_calls: 13.8}
-    bytecodes_by_package: {api: 2152, cache: 262, disk: 1783, errors: 8, failures: 2, fql: 2985, histogram: 140, model: 149, net: 167, node: 7793, other: 302, ports: 61, raft: 1819, server: 176, state_machine: 5,
-      store: 3296, syscalls: 71}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 113199, bytecodes: 20438, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1864, cache: 263, disk: 1788, errors: 8, failures: 2, fql: 2953, histogram: 141, model: 149, net: 167, node: 7418, other: 265, ports: 61, raft: 1801, server: 175, state_machine: 5,
+      store: 3308, syscalls: 71}
   create with aggregates:
-    reason: Every request head goes through the parser, and each turn is measured.
-    counts: {allocated_bytes: 116933, bytecodes: 21843, syncs: 1.05, system_calls: 13.8}
-    bytecodes_by_package: {api: 2152, cache: 262, disk: 1936, errors: 8, failures: 2, fql: 2985, histogram: 142, model: 162, net: 167, node: 7869, other: 302, ports: 61, raft: 1819, server: 176, state_machine: 5,
-      store: 3724, syscalls: 71}
+    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
+    counts: {allocated_bytes: 118179, bytecodes: 21064, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1864, cache: 263, disk: 1941, errors: 8, failures: 2, fql: 2953, histogram: 143, model: 162, net: 167, node: 7487, other: 265, ports: 61, raft: 1801, server: 175, state_machine: 5,
+      store: 3697, syscalls: 71}
   report from aggregates:
     reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
     counts: {allocated_bytes: 163047, bytecodes: 29435, syncs: 0.2, system_calls: 8.0}

@@ -3,6 +3,8 @@
 Pipelined requests wait in `_queue` and are handled sequentially, so each sees the effects of the
 previous one. Protocol errors are queued as ready-made responses to keep their order.
 
+A request whose head is in `KnownHeads` bypasses the parser, which stays between two messages.
+
 An `Upgrade: h2c` offer is accepted only for event streams. HTTP/2 sends each event in its own
 frame, and Fauna's JVM driver reads only one event from each chunk of data that it receives.
 
@@ -31,6 +33,7 @@ from faunadb.api.responses import (
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
 from faunadb.api.transport.http_request import HEADER_OVERHEAD_BYTES, HttpRequest
 from faunadb.api.transport.intake import Intake, Parser
+from faunadb.api.transport.known_heads import Head, Shape
 from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
@@ -118,6 +121,8 @@ class Http1(Parser):
         self._dispatched: Request | None = None  # the request whose query is in progress
         self._probed_bytes = 0  # of its response, which `_probe` has already sent
         self._receiving: HttpRequest | None = None  # the request whose body is being received
+        self._body_bytes_left = 0  # of that request, if it has bypassed the parser
+        self._new_shape: Shape | None = None  # of the head that the parser is reading
         self._start_message()
 
     def _start_message(self) -> None:
@@ -168,7 +173,12 @@ class Http1(Parser):
 
     def _feed(self, data: bytes) -> bytes:
         """Process the start of `data`, and return the rest."""
-        rest = self._parse(data)
+        if self._body_bytes_left:
+            rest = self._read_body(data)
+        elif self._request_began_s is not None:
+            rest = self._parse(data)
+        else:
+            rest = self._read_head(data)
         if self._rejection is not None:
             self._fail(self._rejection)
         elif self._receiving is not None and self._receiving.must_verify:
@@ -176,6 +186,29 @@ class Http1(Parser):
         elif self._wants_continue:
             self._send_continue()
         return rest
+
+    def _read_head(self, data: bytes) -> bytes:
+        """Begin the request at the start of `data`, without the parser if its head is known."""
+        known, head_bytes = self._state.known_heads.match(data)
+        if not isinstance(known, Head):
+            self._new_shape = known
+            rest = self._parse(data)
+            self._new_shape = None
+            return rest
+        self._h2c_settings = self._next_h2c_settings
+        self._next_h2c_settings = None
+        self._request_began_s = self._state.now_s()
+        self._body_bytes_left = self._begin_request(known, self._request_began_s).declared_bytes
+        return self._read_body(data[head_bytes:])
+
+    def _read_body(self, data: bytes) -> bytes:
+        body = data[: self._body_bytes_left]
+        if body:
+            self._body_bytes_left -= len(body)
+            self.on_body(body)
+        if not self._body_bytes_left:
+            self._end_upload(keep_alive=True)
+        return data[len(body) :]
 
     def _parse(self, data: bytes) -> bytes:
         """Parse `data`. After an upgrade request, return the bytes that must be parsed again."""
@@ -194,11 +227,11 @@ class Http1(Parser):
             self._rejection = self._rejection or self._state.limit_responses.headers_too_large
         return rest
 
-    def _begin_request(self, method: str, target: str, began_s: float) -> None:
+    def _begin_request(self, head: Head, began_s: float) -> HttpRequest:
         request = HttpRequest(
-            method=method,
-            target=target,
-            headers=self._headers,
+            method=head.method,
+            target=head.target,
+            headers=head.headers,
             state=self._state,
             intake=self._intake,
             opened_s=began_s,
@@ -208,6 +241,7 @@ class Http1(Parser):
             self._rejection = self._state.limit_responses.too_large
         elif self._queue or self._responding or not request.is_trusted:
             self._rejection = request.reserve_headers()  # the connection limit bounds the others
+        return request
 
     def _end_upload(self, *, keep_alive: bool) -> None:
         self._request_began_s = None
@@ -309,7 +343,11 @@ class Http1(Parser):
         if target[:1] != "/":
             target = _ABSOLUTE.sub("/", target)
         assert self._request_began_s is not None
-        self._begin_request(method, target, self._request_began_s)
+        request = self._begin_request(Head(method, target, self._headers), self._request_began_s)
+        shape = self._new_shape
+        self._new_shape = None
+        if shape is not None and request.is_trusted and self._parser.should_keep_alive():
+            self._state.known_heads.remember(shape, request)
         self._wants_continue = self._headers.get("expect", "").lower() == "100-continue"
 
     def on_body(self, body: bytes) -> None:

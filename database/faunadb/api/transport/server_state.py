@@ -10,6 +10,7 @@ from faunadb.api.limits import Limits
 from faunadb.api.request import Request
 from faunadb.api.routes import Routes
 from faunadb.api.transport.intake import InputBudgets
+from faunadb.api.transport.known_heads import KnownHeads
 from faunadb.api.transport.limit_responses import LimitResponses
 from faunadb.cache import LookupTable
 from faunadb.histogram import Histogram
@@ -35,6 +36,7 @@ class ServerState:
         self.streams = routes.streams
         self.live = routes.live
         self.input = InputBudgets(limits, memory, routes.pipeline)
+        self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
         # `server/load_sharing.py` sets the next four.
