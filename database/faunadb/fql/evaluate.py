@@ -116,18 +116,7 @@ def _attempt(
     explain: bool,
     is_repeated: bool,
 ) -> EvaluationResult:
-    compiler = within_budget(program.compiler, budget)
-    rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
-    rt.predicates = PredicateCache()
-    rt.is_on_loop = budget.check_time is not None
-    if budget.memory_bytes is not None:
-        rt.refill = budget.refill
-    if context.live is not None:
-        rt.effect_limit = READ
-        rt.effect_scope = "live queries"
-    elif program.read_only:
-        rt.effect_limit = READ
-        rt.effect_scope = "a query that is proven to be read-only"
+    rt = _runtime(program, view, context, budget)
     if is_repeated:
         rt.bytes_charged = rt.view.bytes_read
     else:
@@ -165,6 +154,22 @@ def _attempt(
         budget.spent = budget.steps_max + budget.refilled - rt.steps_left
     stats = reported_stats(rt, budget.spent)
     return EvaluationResult(result, _log_lines(rt, program, wants_hints=wants_hints), stats)
+
+
+def _runtime(program: Program, view: View, context: Context, budget: Budget) -> Runtime:
+    compiler = within_budget(program.compiler, budget)
+    rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
+    rt.predicates = PredicateCache()
+    rt.is_on_loop = budget.check_time is not None
+    if budget.memory_bytes is not None:
+        rt.refill = budget.refill
+    if context.live is not None:
+        rt.effect_limit = READ
+        rt.effect_scope = "live queries"
+    elif program.read_only:
+        rt.effect_limit = READ
+        rt.effect_scope = "a query that is proven to be read-only"
+    return rt
 
 
 def _evaluate(
