@@ -153,6 +153,14 @@ MUTATIONS = (
         "::test_restricted_caller_gets_no_plans_hints_or_read_counts",
     ),
     Mutation(
+        name="hints show a server key the predicate of a role",
+        file="fql/planner/advisor.py",
+        old="rt.on_admin_data()",
+        new="pass",
+        test="tests/unit/faunadb/fql/planner/test_plans.py"
+        "::test_hints_do_not_show_a_server_key_the_predicate_of_a_function_role",
+    ),
+    Mutation(
         name="scope of a server key gets plans",
         file="fql/auth/authenticate.py",
         old="is_run_as = is_admin and scope",

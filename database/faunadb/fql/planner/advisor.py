@@ -80,6 +80,8 @@ class Advisor:
         self._filters = filters
         self._functions = [one.function for one in filters]
         self._fields = OutlineFields(rt, fields.coll, fields.reader, fields.at)
+        if not self._fields.is_free:
+            rt.on_admin_data()  # The plan and the hints describe the predicates of a role.
 
     def outline(self) -> Formula:
         """Return the outline of the filters."""

@@ -261,6 +261,19 @@ def test_restricted_caller_gets_no_plans_hints_or_read_counts(
         assert "performance_hint" not in run()["summary"]
 
 
+def test_hints_do_not_show_a_server_key_the_predicate_of_a_function_role() -> None:
+    store = store_with("""
+        collection C {}
+        role clerk { privileges C { read { predicate (d => d.clearance == 1) } } }
+        @role(clerk)
+        function list() { C.where(.a == 1).order(.n).toArray() }""")
+
+    assert "clearance" in store.query("list()", "admin", explain=True)["summary"]
+    response = store.query("list()", "server", explain=True)
+    assert ["plan_concealed"] == re.findall(r"performance_hint: (\w+)", response["summary"])
+    assert "plans" not in response["stats"]
+
+
 def test_admin_sees_the_real_work_of_the_role_that_it_runs_as(store: EngineStore) -> None:
     text = "T.where(.a == 'x').count()"
     stats = store.query(text, "@role/Even", explain=True)["stats"]
