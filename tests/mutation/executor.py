@@ -82,6 +82,13 @@ MUTATIONS = (
         fails_with="OverBudget",
     ),
     Mutation(
+        name="role predicate checks a password for a surplus row",
+        file="fql/runtime/state.py",
+        old="if self.is_batched or self.in_surplus:",
+        new="if self.is_batched:",
+        test=f"{AHEAD}::test_role_predicate_checks_no_password_for_a_surplus_row",
+    ),
+    Mutation(
         name="surplus row may use all steps of a worker",
         file=CONTROL,
         old="held = max(0, rt.steps_left - STEPS_ON_LOOP - steps)",

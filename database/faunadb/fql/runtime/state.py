@@ -624,6 +624,7 @@ class Runtime:
     is_batched: bool | None = None
     may_read_ahead: bool = False  # A filter may read more rows than the query needs.
     has_read_ahead: bool = False
+    in_surplus: bool = False  # True while rows are evaluated that the query may not need.
     window_end: int = 0  # The value of `reads` at which `window_bytes` starts again.
     window_bytes: int = 0  # See `WINDOW_BYTES_MAX`.
     in_predicate: bool = False  # True while a role predicate runs.
@@ -781,8 +782,11 @@ class Runtime:
             raise invalid_effect(action, effect, self.effect_scope)
 
     def require_rows(self, name: str) -> None:
-        """Raise `NeedsRows` in a batch, before the function `name` has an ordered effect."""
-        if self.is_batched:
+        """Raise `NeedsRows` in a batch, before the function `name` has an ordered effect.
+
+        A role predicate runs outside the batch, but must have no effect for a surplus row either.
+        """
+        if self.is_batched or self.in_surplus:
             raise NeedsRows(f"`{name}` has an effect")
 
     def now_us(self) -> int:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from faunadb.errors import Malformed
+from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
 from faunadb.fql.executor.batches import calls, filters, operators
 from faunadb.fql.executor.batches.columns import Column
@@ -181,6 +182,27 @@ def test_surplus_row_may_be_undecodable(
     monkeypatch.setattr(row_blocks.DocumentBlock, "field", failing)
 
     assert 200 == evaluate(store, "T.all().firstWhere(.n % 40 == 0)!.id")[0].http_status
+
+
+@pytest.mark.parametrize("guarded", ["T", "check"])
+def test_role_predicate_checks_no_password_for_a_surplus_row(guarded: str) -> None:
+    """The leader counts each attempt against the account, and can refuse it with an error."""
+    store = EngineStore()
+    predicate = "d => d.n <= 40 || Credential.byDocument(T(1))!.verify(d.n.toString())"
+    privileges = [
+        {"resource": name, "actions": {action: predicate if name == guarded else True}}
+        for name, action in (("T", "read"), ("check", "call"))
+    ]
+    store.data('Collection.create({name: "T"})')
+    store.data('Function.create({name: "check", body: "d => d.n == 40"})')
+    store.data('Role.create({name: "r", privileges: privileges})', privileges=privileges)
+    store.data("Set.sequence(1, 60).forEach(n => T.create({id: n, n: n}))")
+    store.data('Credential.create({document: T(1), password: "secret"})')
+    attempts: list[PasswordAttempt] = []
+    store.engine.passwords.approve = attempts.append
+
+    assert 40 == store.data("T.all().firstWhere(d => check(d))!.n", "@role/r")
+    assert [] == attempts
 
 
 def test_login_does_not_read_ahead(store: EngineStore) -> None:

@@ -61,6 +61,7 @@ def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) ->
     refilling them.
     """
     refill = rt.refill
+    in_surplus = rt.in_surplus
 
     def limited_refill(steps_left: int, data_steps: int) -> int:
         nonlocal steps
@@ -73,6 +74,7 @@ def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) ->
 
     held = max(0, rt.steps_left - STEPS_ON_LOOP - steps)
     rt.has_read_ahead = True
+    rt.in_surplus = True
     rt.steps_left -= held
     rt.checkpoint = max(0, rt.checkpoint - held)
     rt.refill = None if refill is None else limited_refill
@@ -89,3 +91,4 @@ def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) ->
         rt.steps_left += held
         rt.checkpoint += held
         rt.refill = refill
+        rt.in_surplus = in_surplus
