@@ -89,6 +89,13 @@ MUTATIONS = (
         test=f"{AHEAD}::test_role_predicate_checks_no_password_for_a_surplus_row",
     ),
     Mutation(
+        name="second evaluation reports the cost of admin data in the first",
+        file="fql/evaluate.py",
+        old="rt.exact_stats = budget.exact_stats",
+        new="pass",
+        test=f"{AHEAD}::test_second_evaluation_conceals_the_cost_of_admin_data_in_the_first",
+    ),
+    Mutation(
         name="surplus row may use all steps of a worker",
         file=CONTROL,
         old="held = max(0, rt.steps_left - STEPS_ON_LOOP - steps)",

@@ -119,6 +119,7 @@ def _attempt(
     rt = _runtime(program, view, context, budget)
     if is_repeated:
         rt.bytes_charged = rt.view.bytes_read
+        rt.exact_stats = budget.exact_stats  # The cost includes that of the first evaluation.
     else:
         rt.may_read_ahead = rt.effect_limit == READ and budget.login is None
     if explain:
@@ -148,6 +149,7 @@ def _attempt(
         del rt.planner
         budget.has_plan = bool(rt.plan)
         budget.has_read_ahead = rt.has_read_ahead
+        budget.exact_stats = rt.exact_stats
         if budget.sample and rt.plan and rt.hints:
             budget.sample.plan = plan_text(rt.plan)[:SAMPLE_CHARACTERS_MAX]
             budget.sample.hint = rt.hints.advice(rt, budget.sample.query)[:SAMPLE_CHARACTERS_MAX]

@@ -149,6 +149,7 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     refilled: int = 0
     has_plan: bool = False  # The query has read a set of documents.
     has_read_ahead: bool = False  # The query may have spent steps on rows that it did not need.
+    exact_stats: bool = True  # `Runtime.exact_stats` at the end of the evaluation.
     first_memory_bytes: int = 0  # at the first refill
     login: "LoginBudget | None" = None  # a further limit, if the request is a login
 

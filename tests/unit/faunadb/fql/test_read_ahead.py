@@ -139,6 +139,17 @@ def test_query_that_meets_its_budget_without_a_surplus_succeeds(
     assert wasteful
 
 
+def test_second_evaluation_conceals_the_cost_of_admin_data_in_the_first(store: EngineStore) -> None:
+    text = f"T.all().firstWhere(d => d.n == 40 || (d.n > 40 && !Key(1).exists() && {ENDLESS}))!.n"
+    budget = Budget(3 * steps_of(store, may_write(text)), deep=True)
+
+    response, _ = evaluate(store, text, "server", budget)
+
+    assert 200 == response.http_status
+    assert budget.spent > budget.steps_max
+    assert 0 == json.loads(response.stats)["storage_bytes_read"]
+
+
 def test_query_that_needs_more_than_its_budget_fails(store: EngineStore) -> None:
     text = f"T.all().firstWhere(d => d.n > 40 && {ENDLESS})"
     with pytest.raises(OverBudget, match="steps"):
