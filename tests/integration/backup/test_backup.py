@@ -258,6 +258,7 @@ def test_corrupt_backup_object_is_detected_and_named(
             code, _, detail = parse_failure(run_program(*args, check=False))
             assert (CORRUPT, True) == (code, f"b1/{path.name}" in detail), detail
         path.write_bytes(block)
+        path.with_name(f"{path.name}.damaged").unlink(missing_ok=path.name == "manifest.json")
     assert not (tmp_path / "never" / "IDENTITY").exists()
     backup = parse_result(
         run_program(
