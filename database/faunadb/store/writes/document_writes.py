@@ -5,7 +5,9 @@ it. Each write therefore replaces the query's earlier write of that document, an
 entries are compared with those of the version that existed before the query.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+from typing import Any
 
 import msgspec
 
@@ -105,7 +107,8 @@ def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = No
             raw = mvcc.with_original_ts(raw, original_ts)
         too_deep = _may_be_too_deep(raw) and nesting_depth(data) > DEPTH_MAX
     except RecursionError:
-        too_deep = True
+        if not (too_deep := _exceeds_depth(data)):
+            raise  # The query has used up the stack, and a worker has a larger one.
     if too_deep:
         raise QueryError(
             "invalid_request",
@@ -118,6 +121,15 @@ def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = No
             hints=("The document is too large. Split it into several documents.",),
         )
     return raw
+
+
+def _exceeds_depth(data: Fields) -> bool:
+    """Return whether `data` has more than `DEPTH_MAX` levels, without recursion."""
+    level: Iterable[Any] = [data]
+    for _ in range(DEPTH_MAX):
+        items = chain.from_iterable(each.values() if type(each) is dict else each for each in level)
+        level = {id(item): item for item in items if type(item) in (dict, list)}.values()
+    return bool(level)
 
 
 def _may_be_too_deep(raw: bytes) -> bool:

@@ -123,8 +123,9 @@ def test_query_warns_only_a_caller_that_can_read_every_document() -> None:
     store = filled(schema=PLAIN + "\nrole r { privileges Collection { read; write } }")
     query = "Collection.byName('C')!.update({ constraints: [{ unique: ['.a'] }] })"
 
-    assert "1 duplicate value." in store.query(query, "server", commit=False)["summary"]
-    response = store.query(query, "@role/r", commit=False)
+    response = store.query(query, "server", commit=False, hints=False)
+    assert "1 duplicate value." in response["summary"]
+    response = store.query(query, "@role/r", commit=False, hints=False)
     assert (200, "") == (response["status"], response["summary"])
 
 

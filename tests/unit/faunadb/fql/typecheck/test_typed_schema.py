@@ -174,7 +174,7 @@ def test_warning_about_a_function_is_shown_to_a_server_key(store: EngineStore) -
 
 
 def test_warning_about_a_role_is_shown_only_to_an_admin(store: EngineStore) -> None:
-    response = store.query(WARNED[-1][0], "library:server", commit=False)
+    response = store.query(WARNED[-1][0], "library:server", commit=False, hints=False)
     assert (200, "") == (response["status"], response["summary"])
 
 
