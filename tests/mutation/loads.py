@@ -68,7 +68,6 @@ MUTATIONS = (
         old="(step.cursor, step.checksum) == (load.cursor, load.checksum)",
         new="True",
         test=f"{LOADS}::test_incomplete_load_is_not_published",
-        fails_with="Failed",
     ),
     Mutation(
         name="new leader evaluates without the loaded pairs",

@@ -28,14 +28,14 @@ operations:
     bytecodes_by_package: {api: 1895, cache: 172, disk: 1270, errors: 5, failures: 4, fql: 4238, histogram: 147, model: 29, net: 167, node: 6474, other: 864, ports: 8, raft: 1237, server: 142, state_machine: 16,
       store: 8353, syscalls: 75}
   distinct terms:
-    reason: Filters read ahead, and a reconcile reads less and also plans for drains.
-    counts: {allocated_bytes: 179777, bytecodes: 27403, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 2175, cache: 154, disk: 3990, errors: 5, failures: 4, fql: 7353, histogram: 150, model: 122, net: 167, node: 7467, other: 460, ports: 8, raft: 1237, server: 145, state_machine: 16,
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 183305, bytecodes: 27162, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1917, cache: 154, disk: 3990, errors: 5, failures: 4, fql: 7367, histogram: 150, model: 122, net: 167, node: 7467, other: 463, ports: 8, raft: 1237, server: 145, state_machine: 16,
       store: 3878, syscalls: 75}
   16 concurrent reads:
-    reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
-    counts: {allocated_bytes: 42516, bytecodes: 8079, syncs: 0.025, system_calls: 2.612}
-    bytecodes_by_package: {api: 1850, cache: 125, disk: 190, fql: 2108, histogram: 68, model: 20, net: 116, node: 2498, other: 229, raft: 116, server: 29, state_machine: 7, store: 715, syscalls: 7}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 42857, bytecodes: 8205, syncs: 0.025, system_calls: 2.612}
+    bytecodes_by_package: {api: 1871, cache: 125, disk: 189, fql: 2144, histogram: 68, model: 20, net: 116, node: 2560, other: 240, raft: 116, server: 29, state_machine: 7, store: 712, syscalls: 7}
   scan with a filter:
     reason: Sets are read in batches.
     counts: {allocated_bytes: 4099284, bytecodes: 150824, syncs: 1.0, system_calls: 50.0}
@@ -52,19 +52,19 @@ operations:
     bytecodes_by_package: {api: 1921, cache: 260, disk: 5558, errors: 24, failures: 18, fql: 141994, histogram: 398, model: 1705, net: 167, node: 17504, other: 1923, ports: 38, raft: 3622, server: 1191,
       state_machine: 28, store: 48590, syscalls: 209, text: 97}
   update:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 93752, bytecodes: 18852, syncs: 1.025, system_calls: 13.125}
-    bytecodes_by_package: {api: 1862, cache: 259, disk: 1626, errors: 7, fql: 3230, histogram: 126, model: 75, net: 167, node: 6901, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2409,
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 96481, bytecodes: 19400, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1913, cache: 258, disk: 1621, errors: 7, fql: 3262, histogram: 126, model: 75, net: 167, node: 7289, other: 260, ports: 59, raft: 1695, server: 146, state_machine: 4, store: 2455,
       syscalls: 63}
   transfer:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 115307, bytecodes: 23079, syncs: 1.025, system_calls: 13.125}
-    bytecodes_by_package: {api: 1862, cache: 264, disk: 1809, errors: 7, fql: 5655, histogram: 128, model: 91, net: 167, node: 7020, other: 253, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 3874,
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 117924, bytecodes: 23590, syncs: 1.025, system_calls: 13.125}
+    bytecodes_by_package: {api: 1913, cache: 263, disk: 1805, errors: 7, fql: 5659, histogram: 128, model: 91, net: 167, node: 7406, other: 273, ports: 59, raft: 1695, server: 146, state_machine: 4, store: 3913,
       syscalls: 63}
   create:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 104302, bytecodes: 19011, syncs: 1.025, system_calls: 13.1}
-    bytecodes_by_package: {api: 1862, cache: 259, disk: 1685, errors: 7, fql: 2953, histogram: 126, model: 110, net: 167, node: 6941, other: 240, ports: 59, raft: 1677, server: 145, state_machine: 4, store: 2711,
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 106788, bytecodes: 19590, syncs: 1.025, system_calls: 13.1}
+    bytecodes_by_package: {api: 1913, cache: 258, disk: 1680, errors: 7, fql: 3034, histogram: 126, model: 110, net: 167, node: 7327, other: 260, ports: 59, raft: 1695, server: 146, state_machine: 4, store: 2740,
       syscalls: 63}
   16 concurrent creates:
     reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
@@ -86,15 +86,15 @@ operations:
     bytecodes_by_package: {api: 364, cache: 12, disk: 9841, errors: 133, failures: 90, histogram: 1213, net: 170, node: 38028, other: 6271, ports: 190, raft: 10922, server: 4250, state_machine: 77, store: 3890,
       syscalls: 839}
   'three members: read on a follower':
-    reason: Members measure their load and count the requests of each connection. The operator also checks the policy of the archiver and failed expansions.
-    counts: {allocated_bytes: 156012, bytecodes: 20384, syncs: 0.15, system_calls: 20.775}
-    bytecodes_by_package: {api: 1882, cache: 143, disk: 431, errors: 1, failures: 3, fql: 2081, histogram: 151, model: 23, net: 2843, node: 8627, other: 384, ports: 4, raft: 2724, server: 266, state_machine: 15,
-      store: 753, syscalls: 54}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 158827, bytecodes: 20649, syncs: 0.15, system_calls: 20.775}
+    bytecodes_by_package: {api: 1913, cache: 143, disk: 428, errors: 1, failures: 3, fql: 2144, histogram: 150, model: 23, net: 2852, node: 8754, other: 405, ports: 4, raft: 2714, server: 268, state_machine: 15,
+      store: 778, syscalls: 54}
   'three members: create on the leader':
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 271705, bytecodes: 36579, syncs: 3.075, system_calls: 41.85}
-    bytecodes_by_package: {api: 1862, cache: 259, disk: 3640, errors: 7, failures: 3, fql: 2953, histogram: 259, model: 136, net: 3403, node: 12637, other: 377, ports: 135, raft: 7485, server: 609, state_machine: 6,
-      store: 2714, syscalls: 92}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 274003, bytecodes: 37258, syncs: 3.075, system_calls: 41.85}
+    bytecodes_by_package: {api: 1913, cache: 258, disk: 3632, errors: 7, failures: 3, fql: 3034, histogram: 259, model: 136, net: 3410, node: 13110, other: 408, ports: 135, raft: 7508, server: 605, state_machine: 6,
+      store: 2743, syscalls: 92}
   'three members: create on a follower':
     reason: Each evaluation runs on a greenlet, whose switch copies a part of the stack.
     counts: {allocated_bytes: 364920, bytecodes: 41527, syncs: 3.075, system_calls: 49.425}
@@ -106,25 +106,25 @@ operations:
     bytecodes_by_package: {api: 1092, cache: 36, disk: 13382, errors: 158, failures: 270, histogram: 3836, net: 32118, node: 101378, other: 19462, ports: 190, raft: 50915, server: 12554, state_machine: 177,
       store: 4171, syscalls: 1370}
   create with one more index:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 113199, bytecodes: 20438, syncs: 1.05, system_calls: 13.8}
-    bytecodes_by_package: {api: 1864, cache: 263, disk: 1788, errors: 8, failures: 2, fql: 2953, histogram: 141, model: 149, net: 167, node: 7418, other: 265, ports: 61, raft: 1801, server: 175, state_machine: 5,
-      store: 3308, syscalls: 71}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 115838, bytecodes: 21023, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1914, cache: 262, disk: 1783, errors: 8, failures: 2, fql: 3034, histogram: 140, model: 149, net: 167, node: 7813, other: 293, ports: 61, raft: 1819, server: 176, state_machine: 5,
+      store: 3326, syscalls: 71}
   create with aggregates:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 118179, bytecodes: 21064, syncs: 1.05, system_calls: 13.8}
-    bytecodes_by_package: {api: 1864, cache: 263, disk: 1941, errors: 8, failures: 2, fql: 2953, histogram: 143, model: 162, net: 167, node: 7487, other: 265, ports: 61, raft: 1801, server: 175, state_machine: 5,
-      store: 3697, syscalls: 71}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 121075, bytecodes: 21699, syncs: 1.05, system_calls: 13.8}
+    bytecodes_by_package: {api: 1914, cache: 262, disk: 1936, errors: 8, failures: 2, fql: 3034, histogram: 142, model: 162, net: 167, node: 7893, other: 293, ports: 61, raft: 1819, server: 176, state_machine: 5,
+      store: 3754, syscalls: 71}
   report from aggregates:
-    reason: Queries of up to 50 ms run on the event loop, with prepared plans. Each evaluation is counted, and measures its time more exactly.
-    counts: {allocated_bytes: 163047, bytecodes: 29435, syncs: 0.2, system_calls: 8.0}
-    bytecodes_by_package: {api: 1867, cache: 172, disk: 2067, errors: 5, failures: 4, fql: 12356, histogram: 149, model: 272, net: 167, node: 7679, other: 482, ports: 8, raft: 1237, server: 136, state_machine: 16,
-      store: 2743, syscalls: 75}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 166799, bytecodes: 29964, syncs: 0.2, system_calls: 8.0}
+    bytecodes_by_package: {api: 1917, cache: 172, disk: 2063, errors: 5, failures: 4, fql: 12501, histogram: 148, model: 272, net: 167, node: 8015, other: 454, ports: 8, raft: 1237, server: 145, state_machine: 16,
+      store: 2766, syscalls: 75}
   page with joins:
-    reason: Sets are read in batches.
-    counts: {allocated_bytes: 1232783, bytecodes: 199460, syncs: 0.4, system_calls: 11.6}
-    bytecodes_by_package: {api: 1902, cache: 387, disk: 19333, errors: 10, failures: 7, fql: 113466, histogram: 215, model: 4691, net: 167, node: 16540, other: 2887, ports: 15, raft: 1860, server: 269,
-      state_machine: 19, store: 37583, syscalls: 109}
+    reason: Each turn is measured, and the timeout includes the wait before parsing.
+    counts: {allocated_bytes: 1243715, bytecodes: 203707, syncs: 0.4, system_calls: 11.6}
+    bytecodes_by_package: {api: 1924, cache: 443, disk: 19333, errors: 10, failures: 7, fql: 117351, histogram: 215, model: 4722, net: 167, node: 16633, other: 2933, ports: 15, raft: 1860, server: 272,
+      state_machine: 19, store: 37694, syscalls: 109}
   idle reconcile:
     reason: Filters read ahead, and a reconcile reads less and also plans for drains.
     counts: {allocated_bytes: 1306903, bytecodes: 121415, requests: 14.0, system_calls: 8.0}

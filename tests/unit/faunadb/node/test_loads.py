@@ -165,9 +165,10 @@ def test_incomplete_load_is_not_published(site: Site) -> None:
     part = backup.to(site, "team/shop", "copy").until(Part)
     site.send(part)
 
-    for step in (publish, replace(publish, first=part.first)):
-        with pytest.raises(LoadRefused):
-            site.send(step)
+    with pytest.raises(LoadRefused):
+        site.send(publish)
+    with pytest.raises(LoadRefused, match="the loaded data differs from the source"):
+        site.send(replace(publish, first=part.first))
 
 
 def test_load_waits_for_the_time_of_its_source(site: Site) -> None:
