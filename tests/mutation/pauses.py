@@ -108,9 +108,16 @@ MUTATIONS = (
         test=f"{MEDIUM}::test_paused_evaluations_are_bounded",
     ),
     Mutation(
+        name="paused evaluations can refill freed arenas",
+        file="node/overload/pauses.py",
+        old="        if self._exceeds_objects():\n",
+        new="        if False:\n",
+        test=f"{MEDIUM}::test_objects_of_paused_evaluations_are_bounded",
+    ),
+    Mutation(
         name="paused evaluations can take any memory together",
         file="node/overload/pauses.py",
-        old="if len(self.paused) > 1 and self._exceeds_memory():",
+        old="if self.paused and self._exceeds_memory():",
         new="if False:",
         test=f"{MEDIUM}::test_memory_of_paused_evaluations_is_bounded",
     ),

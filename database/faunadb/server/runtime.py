@@ -162,10 +162,12 @@ class RunningMember:
             "credential_locked", database=attempt.database, credential=str(attempt.credential)
         )
         member.on_audited = self._audit_writer.committed
-        self.state.run_queue.evaluations.memory_bytes = anonymous_bytes
-        self.state.run_queue.evaluations.release_memory = trim_heap
+        evaluations = self.state.run_queue.evaluations
+        evaluations.memory_bytes = anonymous_bytes
+        evaluations.release_memory = trim_heap
+        evaluations.count_objects = sys.getallocatedblocks
         self._work_clock = WorkClock()
-        stalls = self.state.run_queue.evaluations.stalls
+        stalls = evaluations.stalls
         stalls.cpu_s = self._work_clock.cpu_s
         stalls.on_stall = partial(log_stall_soon, logger, member.callers)
         check = GrowthCollector().check

@@ -66,7 +66,7 @@ def test_paused_queries_keep_their_memory_limit(kind: str) -> None:
         member = members.leader()
         secrets = [public_key(member, f"shop{n}") for n in range(DATABASES)]
         control = peak_bytes(member, secrets, "[]", rounds=1)
-        peak = peak_bytes(member, secrets, VALUES[kind], rounds=8)
+        peak = peak_bytes(member, secrets, VALUES[kind], rounds=24)
         print(kind, control // MIB, peak // MIB)
 
         assert 0 == limit.counter("oom_kill")

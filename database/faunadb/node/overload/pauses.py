@@ -33,6 +33,9 @@ TURN_S = 0.002
 # measured, because the process does not grow when they reuse what other work has freed.
 PAUSED_BYTES_MAX = 16 * 1024 * 1024
 UNRELEASED_BYTES_MAX = PAUSED_BYTES_MAX // 4  # of that growth, when the next measurement begins
+# Python keeps a freed arena while one object in it lives. Queries could refill such arenas without
+# any growth and then add more each time, so the growth in objects is limited too.
+PAUSED_OBJECTS_MAX = 400_000  # about 12 MiB of the smallest objects
 PAUSE_FRAMES = 30  # of the stack, which is about twice what a pause needs
 _TOO_SLOW = (
     "The query did not finish within its timeout. Nothing was applied. Process less data per "
@@ -187,6 +190,7 @@ class Evaluations:
 
     `now_s` is the clock that ends turns. `memory_bytes` returns the memory of the process. Without
     it, a query has no reserve of steps. `release_memory` returns free memory to the system.
+    `count_objects` returns the number of objects in the process.
     """
 
     def __init__(self, clock: Clock, costs: Costs) -> None:
@@ -196,6 +200,7 @@ class Evaluations:
         self.now_s = clock.monotonic_s
         self.memory_bytes: Callable[[], int] | None = None
         self.release_memory: Callable[[], None] = lambda: None
+        self.count_objects: Callable[[], int] = lambda: 0
         self.paused: list[Evaluation[Any]] = []
         self.places = Places()
         self.pauses_total = 0
@@ -203,6 +208,7 @@ class Evaluations:
         self._idle: greenlet | None = None
         self._idle_since_s = 0.0  # the end of the last turn
         self._base_bytes = 0  # the memory of the process when the first evaluation paused
+        self._base_objects = 0
 
     def start(
         self,
@@ -222,7 +228,7 @@ class Evaluations:
         if outcome is evaluation:
             evaluation.path = self.costs.path(call, *self.costs.place(call))
             may_pause &= self.places.has_share(call.query)
-            may_pause &= not (self.paused and self._growth_bytes() > PAUSED_BYTES_MAX)
+            may_pause &= not (self.paused and (self._exceeds_objects() or self._exceeds_bytes()))
             if may_pause and self.places.is_free(call.query, evaluation.path):
                 self._add(evaluation)
                 return outcome
@@ -240,10 +246,10 @@ class Evaluations:
 
         They get one turn, or as much time as other work has had since their last one. A paused
         write therefore ends soon even if the member is saturated. While they exceed their memory,
-        the largest moves to a worker instead. The last one has its own limit (`Budget.refill`).
+        the largest moves to a worker instead.
         """
         self._stop_overdue()
-        if len(self.paused) > 1 and self._exceeds_memory():
+        if self.paused and self._exceeds_memory():
             largest = max(self.paused, key=lambda each: each.size_bytes)
             largest.stop = OverBudget("memory")
             self._take_turn(largest)
@@ -296,6 +302,7 @@ class Evaluations:
 
     def _reset_growth(self) -> None:
         """Measure from the current size. Free memory in it would let the growth accumulate."""
+        self._base_objects = self.count_objects()
         growth_bytes = self._growth_bytes()
         if growth_bytes > UNRELEASED_BYTES_MAX:
             self.release_memory()
@@ -303,11 +310,20 @@ class Evaluations:
         elif growth_bytes < 0:
             self._base_bytes += growth_bytes
 
+    def _exceeds_objects(self) -> bool:
+        return self.count_objects() - self._base_objects > PAUSED_OBJECTS_MAX
+
+    def _exceeds_bytes(self) -> bool:
+        return self._growth_bytes() > PAUSED_BYTES_MAX
+
     def _exceeds_memory(self) -> bool:
-        if self._growth_bytes() <= PAUSED_BYTES_MAX:
+        """The bytes of a single evaluation have their own limit (`Budget.refill`)."""
+        if self._exceeds_objects():
+            return True
+        if len(self.paused) == 1 or not self._exceeds_bytes():
             return False
         self.release_memory()
-        return self._growth_bytes() > PAUSED_BYTES_MAX
+        return self._exceeds_bytes()
 
     def _stop_overdue(self) -> None:
         """End the evaluations that must not continue, without waiting for their turns."""

@@ -7,7 +7,7 @@ import pytest
 from faunadb.errors import DeadlineExceeded, Overloaded
 from faunadb.node.call import Call
 from faunadb.node.overload.costs import CEILING_S
-from faunadb.node.overload.pauses import FIRST_TURN_S, PAUSED_BYTES_MAX, SLICE_S
+from faunadb.node.overload.pauses import FIRST_TURN_S, PAUSED_BYTES_MAX, PAUSED_OBJECTS_MAX, SLICE_S
 from faunadb.node.overload.places import CALLER_PLACES
 from faunadb.node.requests import Caller, Outcome
 from faunadb.node.tenants.fair_queue import FairQueue
@@ -224,6 +224,20 @@ def test_memory_of_paused_evaluations_is_bounded(world: World, count: int, jobs:
     world.leader.state.run_queue.evaluations.memory_bytes = lambda: int(world.cpu_s * bytes_per_s)
     world.send(SUM % 100, count)
     world.cluster.pump()
+
+    assert jobs == len(world.leader.workers.jobs)
+
+
+@pytest.mark.parametrize(("count", "jobs"), [(1, 0), (2, 1)])
+def test_objects_of_paused_evaluations_are_bounded(world: World, count: int, jobs: int) -> None:
+    """They reuse arenas that the process cannot return, so its size does not change."""
+    evaluations = world.leader.state.run_queue.evaluations
+    held = Counter[object]()
+    evaluations.count_objects = lambda: sum(held[each] for each in evaluations.paused)
+    sent = world.send(SUM % 100, count)
+    while not (all(sent) or world.leader.workers.jobs):
+        world.iterate()
+        held = Counter(dict.fromkeys(evaluations.paused, PAUSED_OBJECTS_MAX * 3 // 5))
 
     assert jobs == len(world.leader.workers.jobs)
 
