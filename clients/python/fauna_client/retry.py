@@ -47,7 +47,8 @@ ID_HEADER = "x-fauna-request-id"
 OVERDUE_S = 1.0
 FAILOVER_CONNECT_S = 1.0  # The time to connect if another member could take over.
 STALL_S = 0.5  # A timeout that is noticed this late suggests that the client was stalled.
-GRACE_S = 0.5  # Extra time after the deadline for a member to report the timeout itself.
+# The time after the deadline for a member to report the timeout, and a busy client to read it.
+GRACE_S = 2.0
 BACKOFF_S = 0.02
 BACKOFF_MAX_S = 1.0
 BUDGET_JITTER_S = 0.25
