@@ -111,6 +111,15 @@ MUTATIONS = (
         test=f"{TESTS}::test_entry_does_not_depend_on_the_collection_of_a_reference",
     ),
     Mutation(
+        name="collection is renamed under an index on its name",
+        file="fql/catalog/validate_schema.py",
+        old="        *_pinned_name_errors(rt, collections),\n",
+        new="",
+        test="tests/unit/faunadb/fql/test_computed_index.py"
+        "::test_entries_that_use_the_name_of_a_collection_stay_exact",
+        fails_with="Failed",
+    ),
+    Mutation(
         name="index over a backfilled transaction time is built at once",
         file="store/catalog/definitions.py",
         old="may_build &= not _may_compute_with_commit_time(data, all_steps)",

@@ -21,7 +21,7 @@ from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
 from faunadb.fql.runtime.program import walk_nodes
-from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.state import Computing, Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.nodes import (
     Lambda,
@@ -89,6 +89,7 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
     removed = frozenset(before - types - functions - _names(roles))
     return [
         *_type_name_conflicts(rt, collections),
+        *_pinned_name_errors(rt, collections),
         *_new_errors(rt, collections, removed, types, _type_problems),
         *_new_errors(rt, collections, frozenset(), (rt, types), _default_problems),
         *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
@@ -147,6 +148,27 @@ def _type_name_conflicts(rt: Runtime, collections: list[Document]) -> Iterator[S
                 f"The collection {key} `{name}` generates types that conflict with the following "
                 f"existing types: {', '.join(conflicts)}",
             )
+
+
+def _pinned_name_errors(rt: Runtime, collections: list[Document]) -> Iterator[SchemaError]:
+    """Yield each indexed computed field whose entries a rename or a deletion could invalidate."""
+    names = {document.id: document.data["name"] for document in collections}
+    former = [
+        coll.name for coll in rt.schema.collections.values() if names.get(coll.id) != coll.name
+    ]
+    if not former:
+        return
+    for document in collections:
+        data: dict[str, Any] = document.data
+        computed = data.get("computed_fields", {})
+        for name in sorted(indexed_fields(data) & computed.keys()):
+            if Computing(computed[name]["body"]).pins_names:
+                yield SchemaError(
+                    (document.coll, data["name"]),
+                    f"The collection {former[0]} cannot be renamed or deleted, because the indexed "
+                    f"computed field `{name}` of {data['name']} uses `.coll`. Remove the indexes "
+                    "and unique constraints on that field, and add them again afterwards.",
+                )
 
 
 def _generated_types(name: str) -> tuple[str, str, str]:

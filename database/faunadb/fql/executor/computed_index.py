@@ -7,8 +7,9 @@ The store calls this for every version that it indexes. On the event loop, an ev
 long or uses a regular expression moves its query to a worker. One that exceeds the limit of a
 worker rejects the write. Neither that nor a stack overflow may be indexed as null: the entry
 computed when the document is written could then differ from the one computed when it is deleted.
-The use of a named time zone also rejects the write. A field that reads `TransactionTime()` is
-computed again by the leader, so it has the limits of the event loop wherever its query runs.
+The use of a named time zone also rejects the write, and so does that of a collection's name without
+`.coll`. A field that reads `TransactionTime()` is computed again by the leader, so it has the
+limits of the event loop wherever its query runs.
 The length of the code is limited when the index is defined (`catalog/validate_collection.py`).
 
 Note: the document is not read from a view. The code runs with a view that rejects every access.
@@ -23,8 +24,9 @@ import msgspec
 from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, STEPS_ON_LOOP, OverBudget
+from faunadb.fql.runtime.errors import NotIndexable
 from faunadb.fql.runtime.program import walk_nodes
-from faunadb.fql.runtime.state import READ, Compiler, Context, Doc, Lambda, Runtime
+from faunadb.fql.runtime.state import READ, Compiler, Computing, Context, Doc, Lambda, Runtime
 from faunadb.fql.runtime.storable import to_stored
 from faunadb.fql.syntax.nodes import Chain, Field, ShortLambda, This, Variable
 from faunadb.fql.syntax.parser import parse_lambda
@@ -35,10 +37,6 @@ STEPS_MAX = STEPS_IN_WORKER * 3 // 4  # For one field of one document that is be
 # A stored document gets a higher limit, because a later release may count slightly more steps for
 # it.
 STORED_STEPS_MAX = STEPS_IN_WORKER
-
-
-class NotIndexable(Exception):
-    """Another release could compute another value. The text follows the name of the field."""
 
 
 class _NoReadView:
@@ -127,7 +125,7 @@ class IndexFieldEvaluator(msgspec.Struct, frozen=True):
         rt = Runtime(_NoReadView(schema), Context(), self.compiler, steps_left=steps_max)
         rt.effect_limit = READ
         rt.effect_scope = "computed fields"
-        rt.computing = 1
+        rt.computing = Computing(_body(coll, name))
         doc = Doc(coll.id, document.id)
         doc.version, doc.epoch = document, rt.epoch
         try:

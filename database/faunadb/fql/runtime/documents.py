@@ -20,7 +20,7 @@ from faunadb.fql.runtime.authorization import (
     may_read,
 )
 from faunadb.fql.runtime.budget import READ_STEPS
-from faunadb.fql.runtime.errors import null_access, query_error
+from faunadb.fql.runtime.errors import NotIndexable, null_access, query_error
 from faunadb.fql.runtime.staged_view import StagedView
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
@@ -110,6 +110,11 @@ def collection_name(rt: Runtime, coll: int) -> str:
     system = SYSTEM_NAMES.get(coll)  # type: ignore[call-overload]
     if system is not None:
         return str(system)
+    if rt.computing and not rt.computing.pins_names:
+        raise NotIndexable(
+            "uses the name of a collection without `.coll`, for example through a computed key. "
+            "Write `.coll` in the field's code."
+        )
     found = rt.schema.collections.get(coll)
     return found.name if found is not None else "Collection.Deleted"
 

@@ -25,6 +25,10 @@ _CURSOR_HINT = (
 )
 
 
+class NotIndexable(Exception):
+    """An indexed computed field could get another value later. The text follows its name."""
+
+
 def query_error(code: str, message: str) -> QueryError:
     """Return an error that has no template of its own, for the caller to raise."""
     return QueryError(code, message)

@@ -22,8 +22,10 @@ Note: a `Doc` caches the version that it read only until the query's next write.
 cited here are in `docs/internals/safety.md`.
 """
 
+import re
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
@@ -439,6 +441,18 @@ class Context(msgspec.Struct, frozen=True):
         return self.child(role="server" if self.role == "admin" else self.role, capped=True)
 
 
+@dataclass
+class Computing:
+    """A computed field that an index uses."""
+
+    body: str
+
+    @cached_property
+    def pins_names(self) -> bool:
+        """Whether it may use the names of collections, so that none can change (rule 52)."""
+        return re.search(r"\bcoll\b", self.body) is not None
+
+
 class Privileges(NamedTuple):
     """The fields of a `Context` that determine what a caller with limited privileges may do."""
 
@@ -584,7 +598,7 @@ class Runtime:
     epoch: int = 0  # Incremented by each write, which invalidates the versions cached in `Doc`.
     # The collections written, as ("definition" or "documents", collection ID).
     changed: set[tuple[str, int]] = field(default_factory=set)
-    computing: int = 0  # Nonzero while a computed field is evaluated for an index entry.
+    computing: Computing | None = None  # Set while a field is computed for an index entry.
     functions: dict[int, LambdaCode] = field(default_factory=dict)
     # The cache of `subscripts`.
     specialized: dict[tuple[Any, ...], LambdaCode] = field(default_factory=dict)

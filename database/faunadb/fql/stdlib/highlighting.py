@@ -2,9 +2,8 @@
 
 from typing import Any
 
-from faunadb.fql.executor.computed_index import NotIndexable
 from faunadb.fql.executor.search import check_search_text, search_options
-from faunadb.fql.runtime.errors import invalid_argument
+from faunadb.fql.runtime.errors import NotIndexable, invalid_argument
 from faunadb.fql.runtime.registry import method
 from faunadb.fql.runtime.state import Runtime
 from faunadb.model.text_query import match_positions, parse_query

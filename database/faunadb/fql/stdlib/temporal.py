@@ -10,10 +10,9 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor.computed_index import NotIndexable
 from faunadb.fql.runtime.arithmetic import narrow, wrap
 from faunadb.fql.runtime.display import display
-from faunadb.fql.runtime.errors import invalid_argument
+from faunadb.fql.runtime.errors import NotIndexable, invalid_argument
 from faunadb.fql.runtime.registry import getter, method
 from faunadb.fql.runtime.state import OBSERVATION, Runtime
 from faunadb.fql.stdlib.durations import (

@@ -95,3 +95,42 @@ def test_regular_expression_can_be_used_for_each_word_of_a_long_text() -> None:
     store.data(f'T.create({{ body: "{"cats " * 10_000}" }}).id')
 
     assert 1 == store.data('T.byWord("cat").count()')
+
+
+NAMED = """collection User {{}}
+  collection Like {{ compute kind = (d => {body})
+    index byKind {{ terms [.kind] }} }}"""
+RENAMINGS = {
+    "rename": 'User.definition.update({ name: "Member" })',
+    "rename of its own": 'Like.definition.update({ name: "Vote" })',
+    "deletion": "User.definition.delete()",
+}
+
+
+@pytest.mark.parametrize("change", RENAMINGS.values(), ids=RENAMINGS)
+@pytest.mark.parametrize("body", ["d.target.coll.toString()", '"#{d["target"]["coll"]}"'])
+def test_entries_that_use_the_name_of_a_collection_stay_exact(body: str, change: str) -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body=body))
+    store.data('Like.create({ id: 1, target: User("1") }).id')
+    assert 1 == store.data('Like.byKind("User").count()')
+
+    with pytest.raises(QueryError, match="cannot be renamed or deleted"):
+        store.data(f"{change}; null")
+    store.data("Like.definition.update({ indexes: null }); null")
+    store.data(f"{change}; null")
+
+
+def test_collection_with_an_index_on_names_can_be_deleted() -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body="d.target.coll.toString()"))
+
+    store.data("Like.definition.delete(); null")
+
+
+def test_write_fails_if_an_entry_uses_the_name_of_a_collection_indirectly() -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body="d.target[d.key].toString()"))
+
+    with pytest.raises(QueryError, match="kind uses the name of a collection without"):
+        store.data('Like.create({ target: User("1"), key: "coll" }).id')
