@@ -99,6 +99,12 @@ class TermPattern(msgspec.Struct, frozen=True):
     id: int = 0
 
 
+class TermKey(bytes):
+    """A first term in the form that an index key has. A lookup can give it in place of the value."""
+
+    __slots__ = ()
+
+
 class IndexStatus(StrEnum):
     BUILDING = "building"
     COMPLETE = "complete"

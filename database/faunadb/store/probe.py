@@ -8,7 +8,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from faunadb.model.schema import Bound, Document, IndexDefinition, TermPattern
+from faunadb.model.schema import Bound, Document, IndexDefinition, TermKey, TermPattern
 from faunadb.model.values import Ref, Time, Value, resolved
 from faunadb.store.indexes.entries import IndexContext, combinations, indexed_row
 from faunadb.store.keyspace import keys, mvcc
@@ -23,8 +23,9 @@ class IndexProbe:
     """One index that is complete in the snapshot of `scan`.
 
     `scan(start, end, reverse=False)` yields the live versions in a key range, and `first` returns
-    the first of them or None. `entries` is `ReadView._entries` for that snapshot. `charge` is
-    called for each entry that is sorted in memory.
+    the first of them or None. `count(start, end, limit)` counts them without recording a read.
+    `entries` is `ReadView._entries` for that snapshot. `charge` is called for each entry that is
+    sorted in memory.
     """
 
     def __init__(
@@ -35,8 +36,10 @@ class IndexProbe:
         first: Callable[[bytes, bytes], Pair | None],
         charge: Callable[[], None],
         *,
+        count: Callable[[bytes, bytes, int], int],
         entries: Callable[..., IndexRows],
     ) -> None:
+        self._count = count
         self._entries = entries
         self._first = first
         self._context = context
@@ -51,9 +54,19 @@ class IndexProbe:
             yield keys.entry_doc_id(key[: -keys.SUFFIX_BYTES])
 
     def representatives(self) -> Iterator[int]:
+        return (keys.entry_doc_id(key[: -keys.SUFFIX_BYTES]) for key in self._first_keys())
+
+    def first_terms(self) -> Iterator[TermKey]:
+        return (TermKey(key[keys.HEAD_BYTES : keys.TERMS_HEAD_BYTES]) for key in self._first_keys())
+
+    def has_entries(self, count: int) -> bool:
+        return not count or self._count(*keys.terms_range(self._head(())), count) == count
+
+    def _first_keys(self) -> Iterator[bytes]:
+        """Yield the key of the first entry with each first term."""
         start, end = keys.terms_range(self._head(()))
         while (pair := self._first(start, end)) is not None:
-            yield keys.entry_doc_id(pair[0][: -keys.SUFFIX_BYTES])
+            yield pair[0]
             start = keys.successor(pair[0][: keys.TERMS_HEAD_BYTES])
 
     def references(self, terms: Sequence[Value]) -> Iterator[Ref]:

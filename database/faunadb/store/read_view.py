@@ -286,8 +286,12 @@ class ReadView:
             pair = self._buffer.first_live(start, end)
             return pair and self._counted(pair)
 
+        def count(start: bytes, end: bytes, limit: int) -> int:
+            return len(self._buffer.first_pairs(start, end, past, limit, is_recorded=False).keys)
+
         context = self._index_context(self.schema.collections[coll], past)
-        return IndexProbe(context, index, scan, first, charge, entries=partial(self._entries, past))
+        entries = partial(self._entries, past)
+        return IndexProbe(context, index, scan, first, charge, count=count, entries=entries)
 
     def search(
         self,

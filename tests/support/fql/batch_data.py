@@ -22,6 +22,7 @@ Collection.create({name: "C", history_days: 5, indexes: {
   byT: {terms: [{field: "t"}]},
   newest: {terms: [{field: "t"}], values: [{field: "n", order: "desc"}]},
   byOrgT: {terms: [{field: "org"}, {field: "t"}], values: [{field: "n"}, {field: "s"}]},
+  byOrgBy: {terms: [{field: "org"}, {field: "by"}], values: [{field: "n"}]},
   byK: {terms: [{field: "k"}], values: [{field: "n"}, {field: "s"}]},
 }})
 Collection.create({name: "T", history_days: 5,
@@ -232,6 +233,7 @@ _GRAMMAR = {
         "C.byK(1)", "C.where(c => c.t == d && <test>)", "at (<time>) { C.byT(d) }",
         "C.where(.k == d.i && .n > d.kind)", "C.where(.t == d && .n <= <small>)",
         "C.byK(d.i).where(.n >= d.kind)", "C.where(c => c.k == d.i && c.n < d.f)",
+        "C.where(.by == d.owner)", "C.where(.by == d.owner && .n > d.kind)",
     ],
     "sub": [
         "<lookup>", "<lookup>", "<lookup>.where(c => <test>)", "<lookup>.order(<by>)",

@@ -6,6 +6,7 @@
     operands     the constraints of a `where`, and those of the caller's roles
     memberships  the constraints of a role that searches the caller's memberships
     choice       the index lookups that are worth trying for some constraints (pure)
+    skipping     the first terms of an index, which a skip scan looks up
     racing       the combination of lookups that take turns (pure)
     reading      the documents that chosen lookups find, in the order of the set that they replace
     operators    the same documents in batches

@@ -1,7 +1,8 @@
 """The choice of the index lookups that are worth trying for a formula. This module is pure.
 
 An index is suitable if the constraints fix its first terms. If they fix all of them, they may fix
-its leading values too. The next value may have a range.
+its leading values too. The next value may have a range. If no index is suitable, a skip scan
+supplies the first term: it looks up each one that the index has (`skipping.py`).
 
 There are no statistics about the data, so only plans that cannot be the best are discarded. The
 others take turns when they are read (`racing.py`).
@@ -16,6 +17,7 @@ from typing import Any, NamedTuple
 from faunadb.fql.executor.sets import IndexSet
 from faunadb.fql.planner.constraints import (
     ID,
+    AnyTerm,
     Between,
     Constraint,
     Formula,
@@ -44,7 +46,10 @@ BY_ID = IndexDefinition(  # It stands for reading documents by their IDs.
     0, "", (ID,), (), IndexStatus.COMPLETE, queryable=True, collation=0, unique=True
 )
 _SCALAR_TERMS = frozenset({str, int, float, bool, bytes, Time, Date, Uuid, Ref})
+_UNLISTED = AnyTerm(ID, {0: 0})  # It stands for the first terms until they are needed.
 _REFERENCES = Ref(0, 0), Ref(2**32 - 1, -1)  # The first and the last one in an index.
+# It returns the first terms of an index, or None if a skip scan may not or should not read it.
+Lister = Callable[[IndexDefinition], AnyTerm | None]
 
 
 class Ordering(IndexValue, frozen=True):
@@ -71,7 +76,7 @@ class Plan:
     """Lookups in `index`, one for each combination of the values in `terms` and in `prefix`.
 
     - `prefix` constrains the leading values of the index, and `range` the value after those.
-    - `used` holds all of these constraints.
+    - `used` holds all of these constraints, except an `AnyTerm`.
     - `lookup_count` is an upper limit on the number of lookups.
     - `is_mergeable` means that there are lookups which are not partial, and that all can be open
       at once.
@@ -91,7 +96,8 @@ class Plan:
     ) -> None:
         self.index, self.terms, self.prefix, self.range = index, terms, prefix, between
         fixed = terms + prefix
-        self.used: tuple[Constraint, ...] = fixed if between is None else (*fixed, between)
+        used = fixed[1:] if terms and type(terms[0]) is AnyTerm else fixed
+        self.used: tuple[Constraint, ...] = used if between is None else (*used, between)
         self.has_string_range = between is not None and type(between.low) is StringKey
         count = 1
         is_whole = len(terms) == len(index.terms)
@@ -184,7 +190,7 @@ class Chooser(NamedTuple):
     `is_ordered` tests whether a plan yields the documents in the order that the read needs. With
     `is_confined`, every plan must be `is_own`. If `role` is set too, a plan may instead look up
     exact terms, unless one is another caller's value in a field of that role. With `allows_whole`,
-    an ordered plan can read a whole index.
+    an ordered plan can read a whole index. `first_terms` allows skip scans.
     """
 
     indexes: Sequence[IndexDefinition]
@@ -192,6 +198,7 @@ class Chooser(NamedTuple):
     is_confined: bool = False
     allows_whole: bool = False
     role: Formula | None = None
+    first_terms: Lister | None = None
 
     def confine(
         self, role: Formula, formula: Formula, given: Sequence[Constraint] = ()
@@ -224,9 +231,18 @@ class Chooser(NamedTuple):
         for plan in plans:
             if _finds_one_document(plan):
                 return Race((plan,))
-        options: list[Plan | Union] = [*(self._best(plans) if len(plans) > 1 else plans)]
+        first_terms = None if any(plan.used for plan in plans) else self.first_terms
+        if first_terms is not None:
+            plans += [
+                plan
+                for index in self.indexes
+                if index.terms
+                for plan in plans_for(index, constraints, _UNLISTED)
+                if self._is_useful(plan, given)
+            ]
+        options: list[Plan | Union] = [*(self._best(plans) if first_terms or plans[1:] else plans)]
         for alternatives in formula.choices:
-            nested = self._replace(allows_whole=False)
+            nested = self._replace(allows_whole=False, first_terms=first_terms)
             branches = [nested.choose(one, constraints) for one in alternatives]
             if None not in branches:
                 if not (found := tuple([one for one in branches if one and one is not EMPTY])):
@@ -259,9 +275,18 @@ class Chooser(NamedTuple):
         kept: list[tuple[frozenset[Constraint], bool, Plan]] = []
         for used, is_ordered, plan in rated:
             is_beaten = any(used <= other and is_ordered <= order for other, order, _ in kept)
-            if not is_beaten and len(kept) < OPTIONS_MAX:
-                kept.append((used, is_ordered, plan))
+            if not is_beaten and len(kept) < OPTIONS_MAX and (listed := self._listed(plan)):
+                kept.append((used, is_ordered, listed))
         return [plan for _, _, plan in kept]
+
+    def _listed(self, plan: Plan) -> Plan | None:
+        """Return `plan` with the first terms of a skip scan, or None if there are too many."""
+        if self.first_terms is None or _UNLISTED not in plan.terms:
+            return plan
+        if (first := self.first_terms(plan.index)) is None:
+            return None
+        listed = Plan(plan.index, (first, *plan.terms[1:]), plan.prefix, plan.range)
+        return listed if listed.lookup_count <= MERGED_LOOKUPS_MAX else None
 
 
 def usable_indexes(coll: CollectionDefinition, ts: int) -> list[IndexDefinition]:
@@ -273,20 +298,28 @@ def usable_indexes(coll: CollectionDefinition, ts: int) -> list[IndexDefinition]
     ]
 
 
-def choose_for_count(indexes: Sequence[IndexDefinition], formula: Formula) -> Race | None:
+def choose_for_count(
+    indexes: Sequence[IndexDefinition], formula: Formula, first_terms: Lister | None
+) -> Race | None:
     """Return the choice for a read that needs no order. It prefers one plan to a race."""
-    choice = Chooser(indexes, is_in_id_order).choose(formula)
+    chooser = Chooser(indexes, is_in_id_order, first_terms=first_terms)
+    choice = chooser.choose(formula)
     if choice is None or choice.only_plan:
         return choice
-    other = Chooser(indexes, lambda plan: plan.is_mergeable).choose(formula)
+    other = chooser._replace(is_ordered=lambda plan: plan.is_mergeable).choose(formula)
     return other if other is not None and other.only_plan else choice
 
 
-def plans_for(index: IndexDefinition, constraints: Sequence[Constraint]) -> Iterator[Plan]:
-    """Yield the plans for `index`. There are several if a term has several constraints."""
+def plans_for(
+    index: IndexDefinition, constraints: Sequence[Constraint], first: OneOf | None = None
+) -> Iterator[Plan]:
+    """Yield the plans for `index`. There are several if a term has several constraints.
+
+    `first` replaces the constraints on the first term.
+    """
     columns = []
     for number, path in enumerate(index.terms):
-        found = _fixing(path, constraints)
+        found = _fixing(path, constraints) if number or first is None else [first]
         if number >= LEADING_TERMS_MAX:
             found = [one for one in found if not one.patterns]
         if not found:

@@ -48,6 +48,10 @@ class OneOf(msgspec.Struct, frozen=True, eq=False):
         return any(_matches(pattern, value) for pattern in self.patterns)
 
 
+class AnyTerm(OneOf, frozen=True, eq=False):
+    """Every first term of one index, as a `TermKey`. It is part of a plan, never of a formula."""
+
+
 class Between(msgspec.Struct, frozen=True, eq=False):
     """A field from `low` to `high` inclusive. They are numbers, times, dates or `StringKey`s."""
 

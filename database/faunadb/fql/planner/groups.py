@@ -2,8 +2,9 @@
 
 The sets of a subquery differ only in their terms and in the values that their filters capture. The
 planner chooses the index for the first set, as it would without a batch. If equalities of the
-filters and of the reader's role give all terms of that index, each set is one lookup in it. A set
-that needs anything else, or has many entries, is left to be read by itself.
+filters and of the reader's role give all terms of that index, each set is one lookup in it, or one
+for each first term of a skip scan. A set that needs anything else, or has many entries, is left to
+be read by itself.
 
 Invariants: only lookups whose documents are all readable are made here.
 """
@@ -35,12 +36,12 @@ from faunadb.fql.planner.stages import sorted_ties
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.state import Runtime, SetValue
 from faunadb.fql.runtime.view import EntryBlock
-from faunadb.model.schema import Bound, IndexDefinition, LookupRange
+from faunadb.model.schema import Bound, IndexDefinition, LookupRange, Path, TermKey
 from faunadb.model.values import Date, Ref, Time
 
 ENTRIES_MAX = 64  # A set with more entries is read by itself, in blocks.
 LOOKUPS_PER_SET_MAX = 4
-_TERM_TYPES = frozenset({str, int, float, bool, Time, Date, Ref})
+_TERM_TYPES = frozenset({str, int, float, bool, Time, Date, Ref, TermKey})
 _source_of = attrgetter("source")
 
 
@@ -99,7 +100,8 @@ def read_groups(
     if type(base) is IndexSet:
         plan = _plan_of_calls(rt, index, bases, binding, arguments)
     else:
-        plan = _plan_of_filters(index, binding, arguments, planner.role_formula(rt, fields))
+        given = _given_terms(rt, planner, fields, index, binding)
+        plan = _plan_of_filters(index, binding, arguments, given)
     if plan is None or (order and direction(index.values, order) is None):
         return None
     filters = [] if plan.is_exact else levels[::-1]
@@ -138,18 +140,31 @@ def _plan_of_calls(
     return _Plan(index, lookups, not binding.filters)
 
 
+def _given_terms(
+    rt: Runtime, planner: SetPlanner, fields: Fields, index: IndexDefinition, binding: Binding
+) -> dict[Path, tuple[Any, ...]]:
+    """Return the terms that all sets share: those of the reader's role, or of a skip scan."""
+    paths = {one.path for one in binding.plan.parameters}
+    if fields.is_free and index.terms and index.terms[0] not in paths:
+        first = planner.statements.first_terms.of(rt, fields.coll.id, fields.at, index)
+        return {} if first is None else {first.path: tuple(first.members.values())}
+    return {
+        one.path: tuple(one.members.values())
+        for one in planner.role_formula(rt, fields).constraints
+        if type(one) is OneOf and not one.patterns and len(one.members) == 1
+    }
+
+
 def _plan_of_filters(
-    index: IndexDefinition, binding: Binding, arguments: Sequence[Any], role: Formula
+    index: IndexDefinition,
+    binding: Binding,
+    arguments: Sequence[Any],
+    given: dict[Path, tuple[Any, ...]],
 ) -> _Plan | None:
     """Return the lookups in `index`, or None unless they serve all parameters and fix all terms."""
     parameters = binding.plan.parameters
     numbers = {one.path: n for n, one in enumerate(parameters) if one.relation in EQUALITIES}
     ranges = {one.path for one in parameters} - numbers.keys()
-    given = {
-        one.path: tuple(one.members.values())
-        for one in role.constraints
-        if type(one) is OneOf and not one.patterns and len(one.members) == 1
-    }
     if not numbers or not numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys():
         return None
     if not ranges <= {value.path for value in index.values[:1]}:
@@ -159,7 +174,7 @@ def _plan_of_filters(
 
     def lookups_of(values: Sequence[Any]) -> list[LookupRange] | None:
         terms = [values[numbers[path]] if path in numbers else given[path] for path in index.terms]
-        if prod(map(len, terms)) > LOOKUPS_PER_SET_MAX:
+        if prod(len(values[number]) for number in numbers.values()) > LOOKUPS_PER_SET_MAX:
             return None
         bounds = _bounds(index, values) if ranges else (None, None)
         return [(one, *bounds) for one in product(*terms)]

@@ -46,6 +46,7 @@ from faunadb.fql.planner.choice import (
     EMPTY,
     MERGED_LOOKUPS_MAX,
     Chooser,
+    Lister,
     OrderColumns,
     Ordering,
     Plan,
@@ -319,6 +320,8 @@ class IndexPlanner(Planner):
             return None
         fields = Fields(rt, coll, rt.context_for(source.author), read_time(rt, source.at))
         selection = _Selection(rt, source, filters[::-1], fields, self.role_formula, binding)
+        if fields.is_free:
+            selection.first_terms = partial(self.statements.first_terms.of, rt, coll.id, fields.at)
         if binding is None and (filters or fields.is_free):
             selection.cause = self.statements.cause
         return selection
@@ -346,9 +349,13 @@ class _Selection:
 
     If the read has a prepared plan, `binding` supplies its formula and its choice. `advisor` is
     None unless the query has hints. `cause` is why a choice would be made with the values.
+    `first_terms` is None unless the reader may read the whole collection.
     """
 
-    __slots__ = ("_base", "_binding", "_fields", "_filters", "_role", "_rt", "advisor", "cause")
+    __slots__ = (
+        "_base", "_binding", "_fields", "_filters", "_role", "_rt", "advisor", "cause",
+        "first_terms",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -365,6 +372,7 @@ class _Selection:
         self._fields = fields
         self._role = role
         self._binding = binding
+        self.first_terms: Lister | None = None
         self.cause: Unprepared = "condition" if fields.is_free else "role"
         self.advisor = None if rt.hints is None else Advisor(rt, rt.hints, base, filters, fields)
 
@@ -392,7 +400,7 @@ class _Selection:
         is_free = self._fields.is_free
         if is_unordered and is_free and self._binding is None:
             indexes = self._indexes_for(EVERYTHING, source.formula)
-            choice = choose_for_count(indexes, source.formula)
+            choice = choose_for_count(indexes, source.formula, self.first_terms)
             is_confined = False
         else:
             choice, is_confined = self._choose(source, is_in_id_order)
@@ -658,7 +666,10 @@ class _Selection:
         formula = source.formula
         if role.is_open and formula.is_open and not allows_whole:
             return None, False
-        chooser = Chooser(self._indexes_for(role, formula), is_ordered, allows_whole=allows_whole)
+        indexes = self._indexes_for(role, formula)
+        chooser = Chooser(
+            indexes, is_ordered, allows_whole=allows_whole, first_terms=self.first_terms
+        )
         if not role.is_open:
             formula = all_of([role, formula])
             # Memberships do not confine, so they take turns with any index of the filters.

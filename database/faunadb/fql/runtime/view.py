@@ -22,6 +22,7 @@ from faunadb.model.schema import (
     IndexEntry,
     LookupRange,
     Schema,
+    TermKey,
     TermPattern,
 )
 from faunadb.model.text_query import TextQuery
@@ -149,6 +150,14 @@ class IndexProbe(Protocol):
 
     def representatives(self) -> Iterator[int]:
         """Yield the ID of one document for each distinct first term."""
+        ...
+
+    def first_terms(self) -> Iterator[TermKey]:
+        """Yield each distinct first term, of any type. It reads no document."""
+        ...
+
+    def has_entries(self, count: int) -> bool:
+        """Return whether there are `count` entries or more. The read set does not record this."""
         ...
 
     def references(self, terms: Sequence[Value]) -> Iterator[Ref]:

@@ -35,7 +35,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.model.codec import encode_value
-from faunadb.model.schema import LEADING_TERMS_MAX, TermPattern
+from faunadb.model.schema import LEADING_TERMS_MAX, TermKey, TermPattern
 from faunadb.model.values import Ref, Value
 from faunadb.store.keyspace.key_encoding import order_keys
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX
@@ -155,6 +155,8 @@ def _term_key(term: Any, encoded: bytes = b"") -> bytes:
         term = canonical(term)
         tag = _OBJECT if kind is dict else _OTHER
         encoded = b""
+    elif kind is TermKey:
+        return bytes(term)
     elif kind is TermPattern:
         if term.kind == "reference":
             return _REFERENCE + int.to_bytes(term.id, ID_BYTES, signed=True)

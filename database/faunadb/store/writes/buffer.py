@@ -1,8 +1,8 @@
 """The write buffer and read set of one query, layered over a snapshot.
 
 Invariants:
-- Every read is recorded, including lookups that find nothing. The exception is the count with which
-  a text search estimates the rarity of a word (`first_pairs`).
+- Every read is recorded, including lookups that find nothing. The exceptions are the counts with
+  which a text search estimates the rarity of a word, and the planner a size (`first_pairs`).
 - A recorded range grows as its scan is consumed, so an unfinished scan depends only on the keys
   that it has returned.
 - A scan sees the buffered writes from before it began. A query can therefore modify the set that it

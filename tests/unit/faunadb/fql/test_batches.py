@@ -47,6 +47,7 @@ from support.fql.batch_modes import (
 )
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import empty_store, evaluate, evaluate_on_loop, merged
+from support.fql.skip_scans import counted_skip_scans
 from support.resources import leaves_nothing_behind
 from support.store.memory import MemoryKeyValue
 
@@ -103,6 +104,26 @@ def test_batches_match_the_plain_evaluator(seed: int) -> None:
 
     assert statuses[200] > statuses.total() // 2
     assert IS_SMALL or statuses[400]
+
+
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
+def test_skip_scans_in_batches_match_the_plain_evaluator(seed: int) -> None:
+    rng = random.Random(seed)
+    store, times = random_store(rng)
+    subquery = "C.where(.by == d.owner)"
+    rests = ["", ".where(c => <test>)", ".order(<by>)", ".order(<by>).take(<limit>)"]
+    ends = [".map(<of>).toArray()", ".first()?.id", ".count()", ".nonEmpty()", ".sum(.n)"]
+
+    with counted_skip_scans() as counts:
+        for _ in range(by_effort(15, 60)):
+            report = subquery + rng.choice(rests) + rng.choice(ends)
+            rows = f"<source>.where(.owner != null).map(d => {report}).toArray()"
+            shape = rng.choice([rows, rows, f"at (<time>) {{ {rows} }}", f"<write>\n{rows}"])
+            with random_sizes(rng):
+                text = random_query(rng, times, shape=shape)
+                assert_same_as_plain(store, text, rng.choice(CALLERS[:4]))
+
+    assert counts["skipping batches"]
 
 
 @pytest.mark.parametrize("seed", seeds(1, 2))

@@ -26,6 +26,7 @@ from faunadb.fql.planner.operands import (
 )
 from faunadb.fql.planner.prepared.plans import Goal, Parameter, PreparedPlan, Total, plan_for
 from faunadb.fql.planner.prepared.shapes import conjunction_of
+from faunadb.fql.planner.skipping import FirstTerms
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.documents import exists
 from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, Runtime, SetValue
@@ -131,12 +132,13 @@ class Statements:
     `cause` is why the last call of `bind` that returned None did so.
     """
 
-    __slots__ = ("_known", "_last", "cause")
+    __slots__ = ("_known", "_last", "cause", "first_terms")
 
     def __init__(self) -> None:
         self._known: dict[tuple[Any, ...], _Statement] = {}
         self._last = _Statement()  # That of the last binding.
         self.cause: Unprepared = "method"
+        self.first_terms = FirstTerms()
 
     def bind(
         self, rt: Runtime, source: Any, goal: Goal, keys: Sequence[tuple[Any, int | None]] = ()
@@ -174,6 +176,10 @@ class Statements:
             return self._refuse("condition")
         if plan.since_us and plan.since_us > (rt.view.snapshot_ts if at is None else at):
             return self._refuse("time")
+        if plan.skippable and is_unrestricted(rt, reader, source.coll, at):
+            for index in plan.skippable:
+                if self.first_terms.of(rt, source.coll, at, index):
+                    return self._refuse("condition")
         if type(goal) is Total and not plan.has_totals:
             raise totals.NeedsScan
         arguments = []

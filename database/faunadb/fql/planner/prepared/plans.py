@@ -66,6 +66,7 @@ class PreparedPlan(msgspec.Struct, frozen=True):
       For a `Total`, `has_totals` is true instead if an index declares it.
     - `index` is set if the whole read is a lookup whose terms are exactly the parameters. `terms`
       then has the number of the parameter for each term.
+    - `skippable` has the indexes that a skip scan could read in place of `choice`.
     """
 
     parameters: tuple[Parameter, ...]
@@ -76,6 +77,7 @@ class PreparedPlan(msgspec.Struct, frozen=True):
     has_totals: bool = False
     index: IndexDefinition | None = None
     terms: tuple[int, ...] = ()
+    skippable: tuple[IndexDefinition, ...] = ()
 
 
 def total_of(rt: Runtime, coll: int, report: Report) -> Total | None:
@@ -149,13 +151,15 @@ def _with_choice(
     ]
     formula = Formula(tuple(placeholders))
     indexes = usable_indexes(coll, since_us)
+    skippable: list[IndexDefinition] = []
+    chooser = Chooser(indexes, is_in_id_order, first_terms=skippable.append)
     if isinstance(goal, tuple):
-        chooser = Chooser(indexes, OrderColumns(goal).is_ordered, allows_whole=True)
-        choice = chooser.choose(formula)
-    elif goal == ANY_ORDER:
-        choice = choose_for_count(indexes, formula)
+        chooser = chooser._replace(is_ordered=OrderColumns(goal).is_ordered, allows_whole=True)
+    if goal == ANY_ORDER:
+        choice = choose_for_count(indexes, formula, skippable.append)
     else:
-        choice = Chooser(indexes, is_in_id_order).choose(formula)
+        choice = chooser.choose(formula)
+    plan = msgspec.structs.replace(plan, skippable=tuple(skippable))
     if choice is None:
         return plan
     plan = msgspec.structs.replace(plan, choice=choice, since_us=since_us)

@@ -6,6 +6,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.writes.effects import conflicts
 from support.fql.engine_store import EngineStore
 from support.fql.scan_data import evaluate
+from support.fql.skip_scans import counted_skip_scans
 
 SCHEMA = """collection T {
   index byKind { terms [.kind] }
@@ -13,8 +14,10 @@ SCHEMA = """collection T {
   index byN { values [.n] }
   index byTag { terms [mva(.tags)] }
   index byCity { terms [.address.city] }
+  index byOrgRoom { terms [.org, .room]; values [.day] }
 }"""
 DATA = """Set.sequence(1, 200).forEach(n => T.create({ id: n * 2, n: n, plain: n % 5,
+  org: ["a", "b", null][n % 3], room: n % 4, day: n,
   kind: "k#{n % 2}", status: "s#{n % 2}", tags: ["t#{n % 2}"], address: { city: "c#{n % 2}" } }))"""
 SETS = [
     "T.byKind('k0')",
@@ -25,6 +28,9 @@ SETS = [
     "T.where(.tags.includes('t0'))",
     "T.where(.address.city == 'c0')",
     "T.where(.plain == 0)",
+    "T.where(.room == 0)",
+    "T.where(.room == 0).order(.day)",
+    "[0, 5, 6].map(room => T.where(.room == room).toArray()).flatten().toSet()",
 ]
 READS = ["count()", "sum(.plain)", "map(.id).take(60).toArray()", "map(.n).distinct().count()"]
 WRITES = [
@@ -34,6 +40,8 @@ WRITES = [
     "T(198)!.update({ kind: 'k0', status: 's0', tags: ['t0'], address: { city: 'c0' }, plain: 0 })",
     "T.create({ id: 1, n: 95.5, kind: 'k0', status: 's0', plain: 0, tags: ['t0'], address: {} })",
     "T.create({ tags: 'at0', address: T.create({ city: 'c0', tags: [], address: {} }) })",
+    "T.create({ id: 1, org: 'a', room: 0, day: 0, n: -1, plain: 1 })",
+    "T(198)!.update({ org: 'new', room: 0 })",
 ]
 
 
@@ -55,3 +63,25 @@ def test_write_that_changes_the_result_conflicts() -> None:
 
     assert changed > 50
     assert spared > 10  # A scan would conflict with all of them.
+
+
+def test_skip_scan_conflicts_with_every_new_first_term_and_not_with_other_rooms() -> None:
+    store = EngineStore()
+    store.schema(SchemaRequest("update", (("main.fsl", SCHEMA),)))
+    store.data(DATA)
+    # Their keys lie before, between and after those of the existing terms.
+    orgs = [*map(str, range(20)), "'007'", "{ a: 1 }", "T(2)"]
+    new_terms = [written_keys(store, f"T.create({{ org: {org}, room: 1 }})") for org in orgs]
+    other_room = written_keys(store, "T.create({ org: 'a', room: 2, day: 999 })")
+
+    for text in ["T.where(.room == 1).count()", "[1, 5, 6].map(n => T.where(.room == n).count())"]:
+        with counted_skip_scans() as counts:
+            reads = evaluate(store, text)[1].reads
+
+        assert counts["skip scans"]
+        assert all(conflicts(reads, keys) for keys in new_terms)
+        assert not conflicts(reads, other_room)
+
+
+def written_keys(store: EngineStore, text: str) -> list[bytes]:
+    return [prefix for prefix, _ in evaluate(store, text)[1].writes]

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from faunadb.fql import evaluate
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.planner import merging, racing, reading
+from faunadb.fql.planner import merging, racing, reading, skipping
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, index_backfill
@@ -29,6 +29,7 @@ from faunadb.store.writes.effects import conflicts
 from support.effort import IS_SMALL, seeds
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
+from support.fql.skip_scans import counted_skip_scans
 from support.fql.work import measure
 
 LONG = "m" * 300  # Index keys hold only the beginning of this string.
@@ -194,6 +195,7 @@ class Scenario:
         rng = self.rng
         terms, values = self.indexes[number]
         given = terms if rng.random() < 0.7 else terms[: rng.randint(0, 3)]
+        given = given[rng.random() < 0.25 :]  # A skip scan supplies the first term.
         parts = [self.condition(path, is_term=True) for path in given]
         others = [self.indexed_condition() for _ in range(2)]
         source = rng.choice(["C.all()"] * 6 + ["C.all().reverse()", "C.all({ from: 5 })"])
@@ -357,6 +359,7 @@ def small_batches() -> Iterator[None]:
         patch.multiple(reading, FIRST_ENTRIES=4, SORTED_IDS_MAX=6),
         patch.object(racing, "SORTED_MAX", 4),
         patch.object(merging, "RUN_MAX", 5),
+        patch.multiple(skipping, TERMS_MAX=7, ENTRIES_PER_TERM_MIN=2),
     ):
         yield
 
@@ -416,8 +419,10 @@ def run_scenario(seed: int, outcomes: Counter[str]) -> None:
 @pytest.mark.generated
 def test_planned_queries_equal_plain_scans() -> None:
     outcomes = Counter[str]()
-    for seed in seeds(4, 36, 150):
-        run_scenario(seed, outcomes)
+    with counted_skip_scans() as counts:
+        for seed in seeds(4, 36, 150):
+            run_scenario(seed, outcomes)
+    assert counts["skip scans"] > outcomes["all"] / 50, (counts, outcomes)
     if not IS_SMALL:
         assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
         expected = {
