@@ -34,16 +34,21 @@ def utc_offset_s(zone: tzinfo, seconds: int) -> int:
     return _offset_s(_moment(seconds).astimezone(zone))
 
 
+def from_local_s(zone: tzinfo, local_s: int, *, fold: int = 0) -> int:
+    """Return the second at which the clocks of `zone` show `local_s` seconds since 1970-01-01.
+
+    A time that they skip or repeat has the offset before the change, or after it if `fold` is 1.
+    """
+    return local_s - _offset_s(_moment(local_s).replace(tzinfo=zone, fold=fold))
+
+
 def start_of_day_s(zone: tzinfo, days: int) -> int:
     """Return the first second at which the date in `zone` is `days` since 1970-01-01, or later.
 
     If the clocks skip midnight, that is the time at which they change.
     """
     midnight_s = days * _DAY_S
-    local = _moment(midnight_s)
-    first_s, other_s = (
-        midnight_s - _offset_s(local.replace(tzinfo=zone, fold=fold)) for fold in (0, 1)
-    )
+    first_s, other_s = (from_local_s(zone, midnight_s, fold=fold) for fold in (0, 1))
     if first_s <= other_s:
         return first_s
     skipped = range(other_s, first_s)

@@ -1,4 +1,4 @@
-"""Time units, and range-checked conversion of time offsets to nanoseconds.
+"""Time units, months, and range-checked conversion of time offsets to nanoseconds.
 
 Note: a Double amount is multiplied in floating point. `Time.add` multiplies only the fractional
 part that way and truncates to nanoseconds. `Time.epoch` multiplies the entire amount and rounds.
@@ -7,6 +7,7 @@ part that way and truncates to nanoseconds. `Time.epoch` multiplies the entire a
 import math
 
 from faunadb.errors import QueryError
+from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.model.times import TIME_MAX, TIME_MIN, date_to_days, days_to_date
 from faunadb.model.values import Time
 
@@ -23,6 +24,7 @@ _UNITS = {
     "nanosecond": 1,
 }
 UNITS_NANOS = _UNITS | {f"{unit}s": nanos for unit, nanos in _UNITS.items()}
+_UNITS_MONTHS = {"month": 1, "months": 1, "year": 12, "years": 12}
 
 
 def unit_nanos(unit: str) -> int:
@@ -43,6 +45,25 @@ def offset_nanos(amount: float, unit: str, bound: str = "maximum") -> int:
         offset = int(integral) * nanos + int(fraction * nanos)
         return -offset if amount < 0 else offset
     return amount * nanos
+
+
+def offset_months(amount: float, unit: str) -> int | None:
+    """Return `amount` units in months, or None for another unit. Raises `invalid_argument`."""
+    if (months := _UNITS_MONTHS.get(unit.strip())) is None:
+        return None
+    if isinstance(amount, float) and not amount.is_integer():
+        raise invalid_argument("amount", "expected a whole number of months or years")
+    return int(amount) * months
+
+
+def months_later(days: int, months: int) -> int:
+    """Return the same day `months` later, or the last day of a month that is too short for it."""
+    year, month, day = days_to_date(days)
+    first, following = (
+        date_to_days(year + number // 12, number % 12 + 1, 1)
+        for number in (month + months - 1, month + months)
+    )
+    return min(first + day, following) - 1
 
 
 def epoch_nanos(amount: float, unit: str) -> int:

@@ -23,13 +23,15 @@ from faunadb.fql.stdlib.durations import (
     day_of_week,
     day_of_year,
     epoch_nanos,
+    months_later,
+    offset_months,
     offset_nanos,
     time_range_error,
     unit_nanos,
 )
 from faunadb.model.times import DATE_MAX, DATE_MIN, days_to_date, parse_date, parse_time
 from faunadb.model.values import LONG_MAX, LONG_MIN, TRANSACTION_TIME, Date, Long, Time
-from faunadb.model.zones import ZONE_NAMES, named_zone, start_of_day_s, utc_offset_s
+from faunadb.model.zones import ZONE_NAMES, from_local_s, named_zone, start_of_day_s, utc_offset_s
 
 _DAY_NANOS = DAY_SECONDS * NANOS
 
@@ -220,21 +222,35 @@ def _checked_offset(offset: int, bound: str) -> int:
     return offset
 
 
+def _time_months_later(time: Time, months: int) -> Time:
+    days, nanos = divmod(time.nanos, _DAY_NANOS)
+    return checked_time(months_later(days, months) * _DAY_NANOS + nanos)
+
+
 @method("Time#", "add", "(amount: Number, unit: String) => Time")
 def time_add(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
-    """Return the time `amount` units later, for a unit from "nanoseconds" to "days".
+    """Return the time `amount` units later, for a unit from "nanoseconds" to "years".
+
+    [Months and years](#months-and-years) are an extension.
 
     Time("2024-03-09T15:00:00Z").add(90, "minutes") // => Time("2024-03-09T16:30:00Z")
+    Time("2024-01-31T15:00:00Z").add(1, "month") // => Time("2024-02-29T15:00:00Z")
     """
+    if (months := offset_months(amount, unit)) is not None:
+        return _time_months_later(this, months)
     return checked_time(this.nanos + _checked_offset(offset_nanos(amount, unit), "maximum"))
 
 
 @method("Time#", "subtract", "(amount: Number, unit: String) => Time")
 def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
-    """Return the time `amount` units earlier, for a unit from "nanoseconds" to "days".
+    """Return the time `amount` units earlier, for a unit from "nanoseconds" to "years".
+
+    [Months and years](#months-and-years) are an extension.
 
     Time("2024-03-09T15:00:00Z").subtract(7, "days") // => Time("2024-03-02T15:00:00Z")
     """
+    if (months := offset_months(amount, unit)) is not None:
+        return _time_months_later(this, -months)
     return checked_time(
         this.nanos - _checked_offset(offset_nanos(amount, unit, "minimum"), "minimum")
     )
@@ -242,7 +258,7 @@ def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
 
 @method("Time#", "difference", "(start: Time, unit: String) => Number")
 def time_difference(rt: Runtime, this: Time, start: Time, unit: str) -> float:
-    """Return the number of complete units from `start` to this time.
+    """Return the number of complete units from `start` to this time, for a unit up to "days".
 
     Time("2024-03-09T15:45:00Z").difference(Time("2024-03-09T12:00:00Z"), "hours") // => 3
     """
@@ -269,19 +285,29 @@ def _checked_date(days: int) -> Date:
 
 @method("Date#", "add", "(amount: Number, unit: String) => Date")
 def date_add(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
-    """Return the date `amount` days later; `unit` must be "day" or "days".
+    """Return the date `amount` units later, for the unit "days", "months" or "years".
+
+    [Months and years](#months-and-years) are an extension.
 
     Date("2024-02-28").add(2, "days") // => Date("2024-03-01")
+    Date("2027-01-31").add(1, "month") // => Date("2027-02-28")
     """
+    if (months := offset_months(amount, unit)) is not None:
+        return _checked_date(months_later(this.days, months))
     return _checked_date(this.days + _date_offset(amount, unit))
 
 
 @method("Date#", "subtract", "(amount: Number, unit: String) => Date")
 def date_subtract(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
-    """Return the date `amount` days earlier; `unit` must be "day" or "days".
+    """Return the date `amount` units earlier, for the unit "days", "months" or "years".
+
+    [Months and years](#months-and-years) are an extension.
 
     Date("2024-03-01").subtract(1, "day") // => Date("2024-02-29")
+    Date("2028-02-29").subtract(65, "years") // => Date("1963-02-28")
     """
+    if (months := offset_months(amount, unit)) is not None:
+        return _checked_date(months_later(this.days, -months))
     return _checked_date(this.days - _date_offset(amount, unit))
 
 
@@ -324,6 +350,7 @@ def transaction_time_to_string(rt: Runtime, this: Any) -> str:
 # ---------------------------------------------------------------- time zones
 
 _OFFSET = re.compile(r"([+-])([01]\d|2[0-3]):([0-5]\d)", re.ASCII)
+_TIME_OF_DAY = re.compile(r"([01]\d|2[0-3]):([0-5]\d)(?::([0-5]\d)(?:\.(\d{1,9}))?)?", re.ASCII)
 _ZONE_STEPS = 20
 # The position of a day in each period, from 1.
 _DAY_IN = {
@@ -397,10 +424,30 @@ def start_of(rt: Runtime, this: Time, period: str, zone: str = "UTC") -> Time:
     return _start(rt, days + 1 - day_in(days), parsed)
 
 
-@method("Date#", "toTime", "() => Time", "(zone: String) => Time", extension=True)
-def to_time(rt: Runtime, this: Date, zone: str = "UTC") -> Time:
-    """Return the time at which the day starts in UTC or in a [time zone](#time-zones).
+@method(
+    "Date#",
+    "toTime",
+    "() => Time",
+    "(zone: String) => Time",
+    "(zone: String, timeOfDay: String) => Time",
+    extension=True,
+)
+def to_time(rt: Runtime, this: Date, zone: str = "UTC", time_of_day: str | None = None) -> Time:
+    """Return the start of the day, or its local `timeOfDay`, in UTC or a [time zone](#time-zones).
+
+    `timeOfDay` has the form "09:30", "09:30:15" or "09:30:15.25".
 
     Date("2024-07-01").toTime("Europe/Berlin") // => Time("2024-06-30T22:00:00Z")
+    Date("2027-03-28").toTime("Europe/Berlin", "09:00") // => Time("2027-03-28T07:00:00Z")
     """
-    return _start(rt, this.days, parse_zone(rt, zone))
+    parsed = parse_zone(rt, zone)
+    if time_of_day is None:
+        return _start(rt, this.days, parsed)
+    if (found := _TIME_OF_DAY.fullmatch(time_of_day)) is None:
+        raise invalid_argument(
+            "timeOfDay", 'expected a time from "00:00" to "23:59:59.999999999", such as "09:30"'
+        )
+    rt.charge(_ZONE_STEPS)
+    hours, minutes, seconds, fraction = found.groups("0")
+    local_s = this.days * DAY_SECONDS + int(hours) * 3600 + int(minutes) * 60 + int(seconds)
+    return checked_time(from_local_s(parsed, local_s) * NANOS + int(fraction.ljust(9, "0")))

@@ -49,6 +49,31 @@ def test_day_starts_at_its_first_instant(store, zone, day, expected):
 
 
 @pytest.mark.parametrize(
+    ("zone", "local", "expected"),
+    [
+        ("Europe/Berlin", "2027-03-28 01:59:59.25", "2027-03-28T00:59:59.250Z"),
+        ("Europe/Berlin", "2027-03-28 02:30", "2027-03-28T01:30:00Z"),  # Skipped, so it is 03:30.
+        ("Europe/Berlin", "2027-03-28 09:00", "2027-03-28T07:00:00Z"),
+        ("Europe/Berlin", "2027-10-31 02:30", "2027-10-31T00:30:00Z"),  # The first of two.
+        ("Europe/Berlin", "2027-10-31 03:00", "2027-10-31T02:00:00Z"),
+        ("Europe/Berlin", "+123456-07-01 02:00", "+123456-07-01T00:00:00Z"),
+        ("Australia/Lord_Howe", "2024-10-06 02:15", "2024-10-05T15:45:00Z"),  # It is 02:45.
+        ("Pacific/Apia", "2011-12-30 12:00", "2011-12-30T22:00:00Z"),  # It is a day later.
+        ("-02:30", "1969-12-31 23:59:59.000000001", "1970-01-01T02:29:59.000000001Z"),
+    ],
+)
+def test_local_time_of_day_has_the_offset_before_a_change(store, zone, local, expected):
+    day, time = local.split()
+
+    assert expected == store.data(f'Date("{day}").toTime("{zone}", "{time}")')
+
+
+@pytest.mark.parametrize("time", ["", "9:00", "24:00", "09:60", "09:00:60", "09:00Z", "09:00\\n"])
+def test_invalid_time_of_day_is_refused(store, time):
+    assert "invalid_argument" == store.error(f'Date("2027-01-01").toTime("UTC", "{time}")')
+
+
+@pytest.mark.parametrize(
     ("key", "hours"),
     [
         ('t.toDate("Europe/Berlin")', 23),
