@@ -4,7 +4,7 @@
 
 import { FaunaError } from "faunadb-client";
 
-import { exampleDocument, fieldsIn, pathText } from "../browse/fields";
+import { exampleDocument, fieldsIn, pathText, storedDocument } from "../browse/fields";
 import type { IndexShape, Outline } from "../browse/selection";
 import { fieldsOf, int, itemsOf, textOf, type Fields, type Value } from "../values/value";
 import { isTransient, type Client, type ReadOptions } from "./client";
@@ -33,16 +33,19 @@ export async function readDefinitions(client: Client, name: string) {
 }
 
 export async function readOutline(client: Client, name: string): Promise<Outline> {
+  // A whole document would include its computed fields, each of which can run a subquery.
   const query = `let all = Collection(name).all()
-    all.reverse().take(size).toArray().concat(all.take(size).toArray())`;
+    all.reverse().take(size).toArray().concat(all.take(size).toArray()) { ts, ttl, data }`;
   const args = { name, size: int(SAMPLE_SIZE) };
   const [{ stored, computed }, indexes, sample] = await Promise.all([
     readDefinitions(client, name),
     readIndexes(client, name).catch(otherwise([])),
     client.read(query, args, { timeoutMs: SAMPLE_TIMEOUT_MS }).catch(otherwise([])),
   ]);
-  const fields = fieldsIn([exampleDocument(stored), ...itemsOf(sample)]);
-  return { name, fields, computed: [...computed.keys()], indexes };
+  const names = [...computed.keys()];
+  const documents = itemsOf(sample).map((each) => storedDocument(fieldsOf(each), names));
+  const fields = fieldsIn([exampleDocument(stored), ...documents, exampleDocument(computed)]);
+  return { name, fields, computed: names, indexes };
 }
 
 /**

@@ -5,6 +5,9 @@ import { fieldsOf, int, tagged, textOf, time, type Fields, type Value } from "..
 
 const FIELDS_MAX = 200;
 const DEPTH_MAX = 4;
+const RESERVED = "id coll ts ttl data update replace delete exists updateData replaceData".split(
+  " ",
+);
 
 export const KINDS = ["text", "number", "boolean", "time", "date", "reference", "ID"] as const;
 export type Kind = (typeof KINDS)[number];
@@ -67,6 +70,20 @@ export function fieldsIn(documents: Value[]): Field[] {
   return [...found.values()];
 }
 
+/**
+ * Return the fields of a projection `{ ts, ttl, data }` as the document has them.
+ *
+ * A stored field with a reserved or a `computed` name can only be read through `data`.
+ */
+export function storedDocument(projection: Fields, computed: string[]): Fields {
+  const document = new Map([...projection].filter(([, value]) => value !== null));
+  const hidden: Fields = new Map();
+  for (const [name, value] of fieldsOf(projection.get("data"))) {
+    (RESERVED.includes(name) || computed.includes(name) ? hidden : document).set(name, value);
+  }
+  return document.set("data", hidden);
+}
+
 /** Return the field that the user means. In an unknown name, a dot selects a nested field. */
 export function fieldNamed(label: string, fields: Field[]): Field {
   return fields.find(({ path }) => labelOf(path) === label) ?? { path: label.split(".") };
@@ -121,7 +138,7 @@ function exampleOf(signature: string): Value {
 
 const signatureOf = (definition: Value) => textOf(fieldsOf(definition).get("signature"));
 
-/** Return a document with every field in the `fields` of a collection's definition. */
+/** Return a document with every field in the `fields` or `computed_fields` of a collection's definition. */
 export function exampleDocument(definitions: Fields): Fields {
   return new Map([...definitions].map(([name, each]) => [name, exampleOf(signatureOf(each))]));
 }

@@ -135,6 +135,11 @@ def test_explain_shows_the_plan_and_the_hints(tab: Tab, database: Database) -> N
     expect(tab.rows("Result")).to_have_text(["1"])
     expect(tab.button("Plan")).to_have_count(0)
 
+    tab.write("Query", "Thing.all().map(t => Thing.where(.id == t.id).count()).toArray()")
+    tab.click("Run and explain")
+    expect(tab.rows("Plan").filter(has_text="by row")).to_contain_text("reads the set of each row")
+    expect(tab.rows("Plan").filter(has_text="id range")).to_contain_text("condition")
+
 
 def test_query_runs_as_a_role_or_a_user(tab: Tab, database: Database) -> None:
     def run_as(choice: str) -> None:

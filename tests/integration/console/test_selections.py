@@ -132,6 +132,17 @@ def test_names_and_values_in_a_selection_never_become_code(tab: Tab, database: D
     assert {"@int": "5"} == database.query("Thing.all().count()")
 
 
+def test_fields_are_found_without_evaluating_a_computed_field(tab: Tab, database: Database) -> None:
+    database.query("Thing.createData({ n: 1, id: 'old' }).id")
+    database.query("Thing.definition.update({ computed_fields: { c: { body: 'x => abort(0)' } } })")
+
+    open_collection(tab, "Thing")
+
+    options = tab.page.locator("datalist#fields option")
+    expect(options).to_have_count(5)
+    assert ["id", "ts", "data.id", "n", "c"] == options.evaluate_all("all => all.map(o => o.value)")
+
+
 def test_search_and_sort_use_indexes_and_open_in_the_editor(tab: Tab, database: Database) -> None:
     create_items(database, is_declared=True)
     database.query(

@@ -22,10 +22,11 @@ function valueOf({ items, after }: Page): Value {
 }
 
 function Explanation({ plans, summary }: { plans: Plan[]; summary: string }) {
-  const rows = plans.map(({ operation, collection = "", index = "", times, documents }) => {
-    const cells = { operation, collection, index, times, documents: documents ?? "" };
-    return new Map(Object.entries(cells).map(([name, cell]) => [name, cell.toLocaleString()]));
-  });
+  const notes = (["unprepared", "reason"] as const).filter((name) => plans.some((p) => p[name]));
+  const columns = ["operation", "collection", "index", "times", "documents", ...notes] as const;
+  const rows = plans.map(
+    (plan) => new Map(columns.map((name) => [name, plan[name]?.toLocaleString() ?? ""])),
+  );
   return (
     <div class="scroll explanation" tabIndex={0}>
       {rows.length > 0 ? (
