@@ -11,8 +11,56 @@ CONFLICTS = (
 PREPARED = "tests/unit/faunadb/fql/planner/test_prepared_plans.py"
 ROUTES = "tests/unit/faunadb/node/query/test_routes.py"
 OMITTED = f"{ROUTES}::test_change_that_a_route_omits_has_no_event"
+SKIPS = "tests/unit/faunadb/fql/planner/test_skip_scans.py"
+NEW_TERM = (
+    "tests/unit/faunadb/fql/planner/test_plan_conflicts.py"
+    "::test_skip_scan_conflicts_with_every_new_first_term_and_not_with_other_rooms"
+)
+UNLISTED = f"{SKIPS}::test_first_terms_are_not_listed_for_a_caller_with_a_read_predicate"
 
 MUTATIONS = (
+    Mutation(
+        name="skip scan does not record the gaps between its terms",
+        file="store/read_view.py",
+        old="pair = self._buffer.first_live(start, end)\n            return pair and",
+        new="pair = self._buffer.reader.first(start, end)\n            return pair and",
+        test=NEW_TERM,
+    ),
+    Mutation(
+        name="skip scan keeps its terms after a write",
+        file="fql/planner/skipping.py",
+        old="known.epoch != rt.epoch",
+        new="False",
+        test=f"{SKIPS}::test_result_is_that_of_a_scan",
+    ),
+    Mutation(
+        name="skip scan uses the terms of another time",
+        file="fql/planner/skipping.py",
+        old="key = rt.view, index.id, at",
+        new="key = rt.view, index.id",
+        test=f"{SKIPS}::test_past_read_and_cursor_find_a_clinic_that_has_no_documents_any_more",
+    ),
+    Mutation(
+        name="skip scan looks up only some of many terms",
+        file="fql/planner/skipping.py",
+        old="0 < len(terms) <= TERMS_MAX and",
+        new="0 < len(terms) and",
+        test=f"{SKIPS}::test_many_clinics_are_probed_once_and_the_hint_gives_the_remedy",
+    ),
+    Mutation(
+        name="skip scan is planned for a restricted caller",
+        file="fql/planner/planner.py",
+        old="        if fields.is_free:\n            selection.first_terms",
+        new="        if True:\n            selection.first_terms",
+        test=UNLISTED,
+    ),
+    Mutation(
+        name="skip scan of a prepared plan lists terms for a restricted caller",
+        file="fql/planner/prepared/binding.py",
+        old="if plan.skippable and is_unrestricted(rt, reader, source.coll, at):",
+        new="if plan.skippable:",
+        test=UNLISTED,
+    ),
     Mutation(
         name="hint reads the operands of a filter",
         file="fql/planner/outlines.py",

@@ -100,7 +100,7 @@ class TermPattern(msgspec.Struct, frozen=True):
 
 
 class TermKey(bytes):
-    """A first term in the form that an index key has. A lookup can give it in place of the value."""
+    """A first term as an index key holds it. A lookup can give it in place of the value."""
 
     __slots__ = ()
 

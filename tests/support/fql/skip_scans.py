@@ -1,4 +1,4 @@
-"""A count of the skip scans that queries plan, with which a generated test shows that it has some."""
+"""A count of the skip scans that queries plan, with which a test shows that it reaches them."""
 
 from collections import Counter
 from collections.abc import Iterator

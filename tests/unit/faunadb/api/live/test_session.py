@@ -93,6 +93,17 @@ def test_update_has_all_results_that_a_transaction_has_changed(world: World) -> 
     assert {"type": "start", "heartbeat_ms": 5000} == client.messages[0]
 
 
+def test_skip_scan_is_evaluated_again_for_a_new_first_term(world: World) -> None:
+    indexes = "{byTeamRoom: {terms: [{field: 'team'}, {field: 'room'}]}}"
+    world.write(f"Collection.create({{name: 'Desk', indexes: {indexes}}})")
+    world.write("[1, 2].forEach(team => Desk.create({team: team, room: 'a'}))")
+    client = world.watch(count="Desk.where(.room == 'a').count()")
+
+    world.write("Desk.create({team: 3, room: 'a'})")
+
+    assert {"count": 3} == client.results
+
+
 def test_write_is_evaluated_only_for_the_subscriptions_that_have_read_it(world: World) -> None:
     clients = [world.watch(mine=f"Todo.byOwner({owner}).count()") for owner in range(20)]
     before = world.evaluations

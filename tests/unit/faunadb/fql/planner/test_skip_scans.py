@@ -1,4 +1,4 @@
-"""An index that begins with the tenant serves a caller who may read the documents of all tenants."""
+"""An index that begins with the tenant serves a caller who may read all tenants."""
 
 from typing import Any
 from unittest.mock import patch
@@ -75,10 +75,11 @@ def scanned(store: EngineStore, text: str) -> Any:
     [
         "{read}",
         "at (Time.epoch({past}, 'microseconds')) {{ {read} }}",
-        "let before = {read}\n"
-        "Visit.create({{ id: 999, clinic: 'new', patient: Patient(3), start: -1, room: 2 }})\n"
-        "[before, {read}]",
+        """let before = {read}
+        Visit.create({{ id: 999, clinic: 'new', patient: Patient(3), start: -1, room: 2 }})
+        [before, {read}]""",
     ],
+    ids=["present", "past", "own write"],
 )
 @pytest.mark.parametrize("read", READS)
 def test_result_is_that_of_a_scan(odd: EngineStore, read: str, form: str) -> None:
@@ -138,7 +139,7 @@ def test_many_clinics_are_probed_once_and_the_hint_gives_the_remedy(
 ) -> None:
     monkeypatch.setattr(skipping, "TERMS_MAX", 2)
     text = "Patient.all().map(p => Visit.where(.patient == p).count()).toArray()"
-    with patch.object(skipping.FirstTerms, "of", return_value=None):
+    with patch.object(skipping.FirstTerms, "of", lambda *_: None):
         scan = measure(clinics, text, hints=False)
 
     work = measure(clinics, text, hints=False)
