@@ -94,6 +94,16 @@ def test_result_is_that_of_a_scan(odd: EngineStore, read: str, form: str) -> Non
     assert counts["skip scans"]
 
 
+@pytest.mark.parametrize("source", ["{own}", "{own}.order(.start)", "{own}.concat({own})"])
+def test_iteration_that_adds_clinics_visits_what_a_scan_visits(
+    odd: EngineStore, source: str
+) -> None:
+    text = source.format(own="Visit.where(.patient == Patient(3))")
+    text += '.fold([], (ids, v) => ids.append(v.update({ clinic: "c#{ids.length}" }).id))'
+
+    assert scanned(odd, text) == odd.query(text, commit=False)["data"]
+
+
 def test_past_read_and_cursor_find_a_clinic_that_has_no_documents_any_more() -> None:
     store = store_with('["a", "b", "c"]', 60)
     ids = "Visit.where(.patient == Patient(3)).map(.id)"
