@@ -409,11 +409,11 @@ class Skewed:
                 yield measure(self.store, text, who, hints=False)
 
 
-def races(seed: int) -> Iterator[tuple[str, Work, list[Work]]]:
+def races(seed: int, prefix: str = "") -> Iterator[tuple[str, Work, list[Work]]]:
     """Yield random queries, each with its work and the work of its single plans."""
     data = Skewed(seed)
     for _ in range(10):
-        text = data.query()
+        text = prefix + data.query()
         who = "admin" if data.is_confined or data.rng.random() < 0.6 else "@doc/U/1"
         with patch.object(reading, "FIRST_ENTRIES", 4):
             work = measure(data.store, text, who, hints=False)
@@ -444,5 +444,6 @@ def test_query_reads_at_most_three_times_its_best_single_plan() -> None:
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(2))
 def test_typical_query_reads_at_most_three_times_the_keys_of_its_best_plan(seed: int) -> None:
-    for text, work, plans in races(seed):
+    """The queries may write, because the surplus of a filter that reads ahead varies by plan."""
+    for text, work, plans in races(seed, "if (false) C.create({})\n"):
         assert work.keys <= 3 * min(one.keys for one in plans) + 40, text
