@@ -19,9 +19,12 @@ from faunadb.store.writes.effects import Effects
 from support.fql.engine_store import EngineStore
 from support.fql.scan_data import evaluate
 
+_THRESHOLDS = {
+    name: getattr(control, name)
+    for name in ("SUBQUERY_ROWS_MIN", "BATCH_ROWS_MIN", "CHEAP_ROWS_MIN")
+}
 _SIZES = (
     (control, "BATCH_ROWS", (1, 2, 7, 512, 512)),
-    (control, "BATCH_ROWS_MIN", (1, 1, 3)),
     (filters, "AHEAD_ROW_STEPS", (0, 256, 256)),
     (subqueries, "SETS_MAX", (2, 64)),
     (groups, "ENTRIES_MAX", (2, 64)),
@@ -45,12 +48,21 @@ def plain_evaluator() -> Iterator[None]:
         yield
 
 
+def begin_batches_at(patch: pytest.MonkeyPatch, rows: int) -> None:
+    """Let every kind of work run in batches from `rows` rows on."""
+    for name in _THRESHOLDS:
+        patch.setattr(control, name, rows)
+
+
 @contextmanager
 def random_sizes(rng: random.Random) -> Iterator[None]:
     """Choose the sizes of batches and blocks for the queries inside the block."""
     with pytest.MonkeyPatch.context() as patch:
         for module, name, sizes in _SIZES:
             patch.setattr(module, name, rng.choice(sizes))
+        rows = rng.choice((1, 1, 3, None))
+        for name, default in _THRESHOLDS.items():
+            patch.setattr(control, name, rows or default)
         yield
 
 

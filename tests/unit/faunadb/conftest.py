@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from faunadb.cache import MEMO
+from support.fql.batch_modes import begin_batches_at
 
 
 @pytest.fixture(autouse=True)
@@ -14,3 +15,13 @@ def _restore_memo_limit() -> Iterator[None]:
     yield
     MEMO.bytes_max = bytes_max
     MEMO.shrink(bytes_max)
+
+
+@pytest.fixture
+def small_batches(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let batches begin at three rows, so that a test with few documents reaches them.
+
+    A generated test keeps the product's thresholds for its odd seeds.
+    """
+    if "seed" not in request.fixturenames or request.getfixturevalue("seed") % 2 == 0:
+        begin_batches_at(monkeypatch, 3)

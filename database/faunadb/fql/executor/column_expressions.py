@@ -10,7 +10,7 @@ Note: nothing is compiled, so a query that is sent once pays nothing for this fo
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain, compress, repeat
-from operator import not_
+from operator import attrgetter, not_
 from typing import Any
 
 from faunadb.fql.executor import subqueries
@@ -159,7 +159,7 @@ def _each(function: Callable[..., Any], columns: Sequence[Column], size: int) ->
 
 
 def _are_repeated(columns: Sequence[Column]) -> bool:
-    return all(type(column) is Repeated for column in columns)
+    return set(map(type, columns)) <= {Repeated}
 
 
 # ---------------------------------------------------------------- values and control
@@ -464,7 +464,7 @@ def _document_field(
     if name == "id":
         if isinstance(this, Documents):
             return Column(list(map(Id, this.ids())), {Id})
-        is_plain = all(doc.name is None for doc in this.values())
+        is_plain = set(map(attrgetter("name"), this.values())) == {None}
         return Column(list(map(Id, map(id_of, this.values()))), {Id}) if is_plain else None
     if name == "coll" or name in METHODS[Doc] or (documents := documents_of(rt, this)) is None:
         return None

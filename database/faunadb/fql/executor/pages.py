@@ -12,7 +12,6 @@ from faunadb.fql.executor.batches.operators import (
     Operator,
     batches_of,
     first_from,
-    open_set,
 )
 from faunadb.fql.executor.sets import (
     ConcatSet,
@@ -25,6 +24,7 @@ from faunadb.fql.executor.sets import (
     TakeSet,
     WhereSet,
     head,
+    open_head,
     parts_of,
 )
 from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE_MAX, WRITE, Runtime, SetValue
@@ -48,8 +48,7 @@ def _page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
     paginate = _PAGINATORS.get(type(source))
     if paginate is not None:
         return paginate(rt, source, size, after)
-    operator = open_set(rt, head(source, size + 1, after), after, Demand.SOME)
-    items, position = _first(rt, operator, size, ahead=1)
+    items, position = _first(rt, open_head(rt, source, size + 1, after), size, ahead=1)
     return items[:size], position if len(items) > size else None
 
 
@@ -137,6 +136,9 @@ def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
 def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:
     taken, inner = (0, None) if after is None else after
     left = source.limit - taken
+    if left <= size and _PAGINATORS.get(type(source.source)) in (None, _paginate_where):
+        # No page follows, so the rows beyond the limit need not be examined.
+        return _first(rt, open_head(rt, source.source, left, inner), left)[0], None
     # Within the limit, a sorted source need not find the element that shows whether more follow.
     items, next_after = page(rt, head(source.source, left, inner), min(size, left), inner)
     taken += len(items)

@@ -37,6 +37,7 @@ from faunadb.fql.executor.aggregates import (
     Report,
     aggregate_groups,
 )
+from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.control import batched
 from faunadb.fql.executor.batches.filters import Equal, Where, authorized
 from faunadb.fql.executor.batches.operators import (
@@ -572,7 +573,7 @@ class TakeSet(SetValue):
         taken, inner = (0, None) if after is None else after
         if (left := self.limit - taken) <= 0:
             return None
-        found = open_set(rt, head(self.source, left, inner), inner, Demand.SOME)
+        found = open_head(rt, self.source, left, inner)
         return Numbered(found, lambda number, position: [taken + number, position], left)
 
     def reverse(self) -> SetValue:
@@ -766,6 +767,19 @@ def head(source: SetValue, count: int, after: Any = None) -> SetValue:
     else:
         return source
     return source if inner is source.source else replace(source, source=inner)
+
+
+def open_head(rt: Runtime, source: SetValue, count: int, after: Any) -> Operator:
+    """Return the operator for reading at most `count` elements after the position `after`.
+
+    A few elements are read by row, unless a filter could read ahead to find them.
+    """
+    source = head(source, count, after)
+    is_few = count < control.BATCH_ROWS_MIN and not rt.may_read_ahead
+    if rt.is_batched and count < control.CHEAP_ROWS_MIN and isinstance(source, AllSet | IndexSet):
+        reader = rt.context_for(source.author)
+        is_few |= is_unrestricted(rt, reader, source.coll, read_time(rt, source.at))
+    return Rows(source.elements(rt, after)) if is_few else open_set(rt, source, after, Demand.SOME)
 
 
 def reversed_set(rt: Runtime, source: SetValue) -> SetValue:

@@ -107,7 +107,7 @@ def filtered(rt: Runtime, groups: Groups, filters: Sequence[Sequence[Any]], coun
     for level in filters:
         if groups.column.size:
             predicates = groups.callbacks(list(map(_function_of, level)))
-            results = accepted(rt, predicates, groups.column, level[0].at, {}, rows_min=1)
+            results = accepted(rt, predicates, groups.column, level[0].at, {})
             keep = list(map(bool, results))
             sizes = [None if part is None else sum(part) for part in groups.lists(keep)]
             groups = _selected(groups.column, keep, sizes)
@@ -265,10 +265,10 @@ def call_method(
     columns = [column.values() for column in arguments]
     results: list[Any] = []
     for part, *args in zip(*map(parts_of, [sets, *columns]), strict=True):
-        is_long = len(part) >= control.BATCH_ROWS_MIN
+        is_long = len(part) >= control.SUBQUERY_ROWS_MIN
         results += (is_long and _results(rt, method.name, part, *args)) or [_UNREAD] * len(part)
     unread = [place for place, result in enumerate(results) if result is _UNREAD]
-    if len(unread) >= control.BATCH_ROWS_MIN:
+    if len(unread) >= control.SUBQUERY_ROWS_MIN:
         rt.report_rows(f"`{method.name}` reads the set of each row by itself")
     for place in unread:
         results[place] = method(rt, sets[place], [column[place] for column in columns])

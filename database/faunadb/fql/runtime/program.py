@@ -15,7 +15,17 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.runtime.state import Code, Compiler
-from faunadb.fql.syntax.nodes import Chain, Field, Index, Literal, Method, Node, Variable
+from faunadb.fql.syntax.nodes import (
+    Chain,
+    Field,
+    Index,
+    Lambda,
+    Literal,
+    Method,
+    Node,
+    ShortLambda,
+    Variable,
+)
 from faunadb.model.schema import FunctionDefinition, Schema
 
 WRITE_NAMES = frozenset(
@@ -54,10 +64,11 @@ def walk_nodes(root: Any) -> Iterator[Node]:
 
 
 class Uses(msgspec.Struct, frozen=True):
-    """Whether a piece of code may write by itself and, if not, the names that it refers to."""
+    """Whether a piece of code may write by itself and, if not, its names and whether it has lambdas."""
 
     may_write: bool
     names: tuple[str, ...] = ()
+    has_lambdas: bool = False
 
 
 def is_read_only(
@@ -87,8 +98,11 @@ def uses_of(root: Any) -> Uses:
     """Analyse the tree `root` without looking into the functions that it calls."""
     member_accesses: set[int] = set()
     variables: list[Variable] = []
+    has_lambdas = False
     for node in walk_nodes(root):
         match node:
+            case Lambda() | ShortLambda():
+                has_lambdas = True
             case Variable():
                 variables.append(node)
             case Chain(base=Variable(name="Function") as base, links=(Field() | Method(), *_)):
@@ -103,7 +117,8 @@ def uses_of(root: Any) -> Uses:
                     return Uses(may_write=True)
     if any(v.name in _MAY_WRITE_GLOBALS and id(v) not in member_accesses for v in variables):
         return Uses(may_write=True)
-    return Uses(may_write=False, names=tuple(dict.fromkeys(v.name for v in variables)))
+    names = tuple(dict.fromkeys(v.name for v in variables))
+    return Uses(may_write=False, names=names, has_lambdas=has_lambdas)
 
 
 def _is_read_only_key(key: Any) -> bool:

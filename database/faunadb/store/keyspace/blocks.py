@@ -68,7 +68,7 @@ def growing_blocks(
     pairs: Iterator[Pair], count: int, bytes_max: int = BLOCK_BYTES_MAX
 ) -> Iterator[Block]:
     """Yield `pairs` as results of `take_block` that start at `count` and double in size."""
-    while block := take_block(pairs, count, bytes_max):
+    while (block := take_block(pairs, count, bytes_max)).keys:
         yield block
         count = min(2 * count, BLOCK_PAIRS_MAX, bytes_max // _PAIR_BYTES)
 
@@ -139,8 +139,8 @@ class LiveBlock(TaggedBlock, frozen=True):
 def live_block(block: Block, ts: int) -> LiveBlock:
     """Return the pairs of `block` that are live at `ts`."""
     found = set(map(tag_of, block.raws))
-    tags = found - set(DELETED)
-    if has_ttl := any(not tag & NO_TTL for tag in tags):
+    tags = found.difference(DELETED)
+    if has_ttl := not all(map(NO_TTL.__and__, tags)):
         block = block.selected([is_live(raw, ts) for raw in block.raws])
     elif tags != found:
         block = block.selected(bytes(map(tag_of, block.raws)))

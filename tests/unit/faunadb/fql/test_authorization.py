@@ -14,6 +14,8 @@ from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.node.requests import FeedRequest
 from support.fql.engine_store import EngineStore
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 GUEST, READER, HISTORIAN = "@role/guest", "@role/reader", "@role/historian"
 SCHEMA = """
 collection Note { history_days 1

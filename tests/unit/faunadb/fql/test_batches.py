@@ -50,6 +50,8 @@ from support.fql.scan_data import empty_store, evaluate, evaluate_on_loop, merge
 from support.resources import leaves_nothing_behind
 from support.store.memory import MemoryKeyValue
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 PRODUCT = Path(faunadb.__file__).parent
 CURSOR = re.compile(rb'"after":("[^"]+")')
 

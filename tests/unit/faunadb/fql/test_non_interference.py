@@ -26,6 +26,8 @@ from support.fql import tenants
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.work import measure
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 COLLECTIONS = ("A", "B")
 IDS = range(1, 9)
 WORDS = ("red", "read", "blue")

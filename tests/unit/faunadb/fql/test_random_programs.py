@@ -12,6 +12,8 @@ from fuzz.fql_programs.catalogue import CALLS
 from support.effort import IS_SMALL, seeds
 from support.fql.deep_stack import on_deep_stack
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 
 @pytest.mark.parametrize("seed", seeds(1, 20))
 def test_random_queries_raise_no_internal_error(seed: int) -> None:

@@ -30,6 +30,8 @@ from support.fql.batch_modes import (
 from support.fql.engine_store import EngineStore
 from support.fql.scan_data import evaluate, evaluate_on_loop
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 COUNT = 120
 CALLERS = "server", "@doc/U/1", "@doc/U/3", "@doc/U/5"  # No user may read every third ticket.
 # `<trap>` is true for each ticket `d` that the query needs.

@@ -9,6 +9,8 @@ from faunadb.fql.executor import aggregates, pages, sets
 from faunadb.fql.executor.batches import control, operators
 from support.fql.engine_store import EngineStore
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 SOURCES = ["T.all()", "T.byB()", "T.all().where(.a != 9)", "T.all().order(desc(.b))"]
 
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from faunadb.fql.executor import scans, sets
-from faunadb.fql.executor.batches import control, operators
+from faunadb.fql.executor.batches import operators
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
@@ -22,7 +22,7 @@ from faunadb.store import documents, row_blocks
 from faunadb.store.keyspace import blocks, keys
 from faunadb.store.writes.effects import conflicts
 from support.effort import seeds
-from support.fql.batch_modes import plain_evaluator
+from support.fql.batch_modes import begin_batches_at, plain_evaluator
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import (
     CALLERS,
@@ -36,6 +36,8 @@ from support.fql.scan_data import (
     random_store,
     random_write,
 )
+
+pytestmark = pytest.mark.usefixtures("small_batches")
 
 
 def random_set(rng: random.Random) -> str:
@@ -115,7 +117,7 @@ def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(scans, "SELECTED_FIELDS_MAX", rng.choice([2, 8]))
     monkeypatch.setattr(blocks, "BLOCK_PAIRS_MAX", 3)
     monkeypatch.setattr(row_blocks, "DECODER_FROM_ROWS", rng.choice([0, 0, 2]))
-    monkeypatch.setattr(control, "BATCH_ROWS_MIN", 3 if seed % 4 else 1)
+    begin_batches_at(monkeypatch, 3 if seed % 4 else 1)
     store, times = random_store(rng)
 
     statuses = Counter(

@@ -6,6 +6,8 @@ from support.fql.deep_stack import on_deep_stack
 from support.fql.real_store import RealStore, fake_random_bytes
 from support.fql.specification import Case, Topic, check, load
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 CASES = [pytest.param(topic, case, id=name) for name, topic, case in load()]
 
 

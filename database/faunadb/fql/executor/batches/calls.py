@@ -4,7 +4,7 @@ A `Memo` keeps what one function has computed without using its rows. An operato
 memo for all of its batches, so each such expression is evaluated once.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from operator import attrgetter, itemgetter
 from typing import Any, TypeVar
 
@@ -23,6 +23,7 @@ from faunadb.fql.runtime.state import (
     READ,
     WRITE,
     Context,
+    Doc,
     Lambda,
     LambdaCode,
     NeedsRows,
@@ -42,32 +43,39 @@ T = TypeVar("T")
 
 def mapped(rt: Runtime, functions: Column, column: Column, at: int | None, memo: Memo) -> Column:
     """Return the result of `call_set_callback` for each function and its row of `column`."""
-    is_long = column.size >= control.BATCH_ROWS_MIN
-    if is_long and (found := _in_columns(rt, functions, column, at, memo)) is not None:
+    if (found := _in_columns(rt, functions, column, at, memo)) is not None:
         return found
     pairs = zip(functions.values(), column.values(), strict=True)
     return Column([call_set_callback(rt, function, (value,), at) for function, value in pairs])
 
 
 def accepted(
-    rt: Runtime, predicates: Column, column: Column, at: int | None, memo: Memo, *, rows_min: int
+    rt: Runtime, predicates: Column, column: Column, at: int | None, memo: Memo
 ) -> list[Any]:
-    """Return whether each predicate of a set accepts its row of `column`. Null means false.
-
-    Fewer than `rows_min` rows are tested by row.
-    """
-    is_long = column.size >= rows_min
-    if is_long and (found := _in_columns(rt, predicates, column, at, memo)) is not None:
+    """Return whether each predicate of a set accepts its row of `column`. Null means false."""
+    if (found := _in_columns(rt, predicates, column, at, memo)) is not None:
         return only(found, bool, NULL)
     pairs = zip(predicates.values(), column.values(), strict=True)
     return [set_predicate_holds(rt, predicate, value, at) for predicate, value in pairs]
+
+
+def repays_batch(rt: Runtime, function: Any, size: int, kinds: Container[type]) -> bool:
+    """Return whether a batch is faster than `size` calls with arguments of the types `kinds`."""
+    if control.SUBQUERY_ROWS_MIN <= size < control.CHEAP_ROWS_MIN and type(function) is Lambda:
+        uses = function.code.columns.uses()
+        if rt.schema.names.keys().isdisjoint(uses.names):
+            return size >= control.BATCH_ROWS_MIN and Doc in kinds
+        return size >= control.BATCH_ROWS_MIN or uses.has_lambdas
+    return size >= control.BATCH_ROWS_MIN
 
 
 def _in_columns(
     rt: Runtime, functions: Column, column: Column, at: int | None, memo: Memo
 ) -> Column | None:
     """Call the callbacks of a set for a batch, or return None if they must be called by row."""
-    if not rt.is_batched:
+    if not rt.is_batched or not column.size:
+        return None
+    if not repays_batch(rt, functions.values()[0], column.size, column.kinds()):
         return None
     saved = rt.effect_limit, rt.at
     rt.effect_limit = min(rt.effect_limit, READ)
@@ -82,7 +90,7 @@ def _in_columns(
 
 def map_array(rt: Runtime, function: Any, items: list[Any]) -> list[Any]:
     """Return the result of `call_value` for each item. A function that may write runs by row."""
-    is_long = len(items) >= control.BATCH_ROWS_MIN
+    is_long = items and repays_batch(rt, function, len(items), (type(items[0]),))
     if is_long and (rt.effect_limit < WRITE or _cannot_write(rt, function)):
         return control.batched(rt, _map_array, rt, function, items)
     return [call_value(rt, function, (item,)) for item in items]

@@ -13,7 +13,11 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.state import NeedsRows, Runtime
 
 BATCH_ROWS = 512  # The most rows for which an expression is evaluated at once.
-BATCH_ROWS_MIN = 3  # For fewer rows, the plain evaluator is faster.
+# For fewer rows than these, the plain evaluator is faster. The more work the rows share, the sooner
+# a batch repays its fixed cost for each expression.
+SUBQUERY_ROWS_MIN = 4  # The rows share the plan of a subquery.
+BATCH_ROWS_MIN = 8  # They share the reading of documents.
+CHEAP_ROWS_MIN = 32  # They are only computed, or only scanned.
 T = TypeVar("T")
 
 

@@ -106,7 +106,7 @@ class Where(Filter):
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         predicate = Repeated(self._function, column.size)
-        return accepted(rt, predicate, column, self._at, self.memo, rows_min=control.BATCH_ROWS_MIN)
+        return accepted(rt, predicate, column, self._at, self.memo)
 
     def on_read(self, rt: Runtime, rejected: int) -> None:
         if rt.hints is not None:

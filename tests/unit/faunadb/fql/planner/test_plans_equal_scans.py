@@ -31,6 +31,8 @@ from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.work import measure
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 LONG = "m" * 300  # Index keys hold only the beginning of this string.
 FAMILIES = [
     ["0", "0.0", "-0.0", "1", "1.0", "1.5", "-1", "2", "Math.NaN", "Math.Infinity"],

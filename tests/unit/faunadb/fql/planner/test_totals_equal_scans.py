@@ -25,6 +25,8 @@ from support.effort import IS_SMALL, seeds
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 PLAIN_TERMS = ['"a"', '"B"', '"é"', '""', "0", "1", "1.5", "true", "null", 'Date("2020-01-01")']
 PLAIN_TERMS += ["R.byId(1)", "R.byId(3)", 'Bytes("AA==")']
 ODD_TERMS = ["1.0", "-0.0", "Math.NaN", "[1]", "[]", "{ x: 1 }", "'m'.padEnd(1100, 'm')"]
