@@ -21,7 +21,7 @@ from support.fql.scan_data import evaluate
 
 _THRESHOLDS = {
     name: getattr(control, name)
-    for name in ("SUBQUERY_ROWS_MIN", "BATCH_ROWS_MIN", "CHEAP_ROWS_MIN")
+    for name in ("SUBQUERY_ROWS_MIN", "BATCH_ROWS_MIN", "COMPUTED_ROWS_MIN")
 }
 _SIZES = (
     (control, "BATCH_ROWS", (1, 2, 7, 512, 512)),

@@ -255,7 +255,7 @@ class IndexSet(SetValue):
         return found if rt.hints is None else self._recorded(rt, found)
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
-        if rt.in_predicate or not self._is_plain(rt):
+        if rt.in_predicate or not (_is_unfiltered(rt, self) or self.is_granted(rt)):
             return SetValue.first_element(self, rt)
         definition, rows, reader, at = self._open(rt, None)
         if (entry := first_entry(rt, self, definition, rows)) is None:
@@ -297,12 +297,6 @@ class IndexSet(SetValue):
         if rt.hints is not None:
             for doc in docs:
                 rt.hints.on_index_result(self, doc)
-
-    def _is_plain(self, rt: Runtime) -> bool:
-        """Return whether no read predicate needs to see each document."""
-        reader = rt.context_for(self.author)
-        at = read_time(rt, self.at)
-        return is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
 
     def is_granted(self, rt: Runtime) -> bool:
         """Return whether the terms prove a read predicate for every document of this lookup."""
@@ -775,11 +769,17 @@ def open_head(rt: Runtime, source: SetValue, count: int, after: Any) -> Operator
     A few elements are read by row, unless a filter could read ahead to find them.
     """
     source = head(source, count, after)
-    is_few = count < control.BATCH_ROWS_MIN and not rt.may_read_ahead
-    if rt.is_batched and count < control.CHEAP_ROWS_MIN and isinstance(source, AllSet | IndexSet):
-        reader = rt.context_for(source.author)
-        is_few |= is_unrestricted(rt, reader, source.coll, read_time(rt, source.at))
-    return Rows(source.elements(rt, after)) if is_few else open_set(rt, source, after, Demand.SOME)
+    is_few = count < control.BATCH_ROWS_MIN
+    if is_few and (not rt.may_read_ahead or _is_unfiltered(rt, source)):
+        return Rows(source.elements(rt, after))
+    return open_set(rt, source, after, Demand.SOME)
+
+
+def _is_unfiltered(rt: Runtime, source: SetValue) -> bool:
+    """Return whether `source` is a scan of which its reader may read every document."""
+    if not isinstance(source, AllSet | IndexSet):
+        return False
+    return is_unrestricted(rt, rt.context_for(source.author), source.coll, read_time(rt, source.at))
 
 
 def reversed_set(rt: Runtime, source: SetValue) -> SetValue:

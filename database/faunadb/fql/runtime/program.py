@@ -64,7 +64,7 @@ def walk_nodes(root: Any) -> Iterator[Node]:
 
 
 class Uses(msgspec.Struct, frozen=True):
-    """Whether a piece of code may write by itself and, if not, its names and whether it has lambdas."""
+    """Whether a piece of code may write by itself and, if not, what it refers to and contains."""
 
     may_write: bool
     names: tuple[str, ...] = ()

@@ -61,7 +61,7 @@ def accepted(
 
 def repays_batch(rt: Runtime, function: Any, size: int, kinds: Container[type]) -> bool:
     """Return whether a batch is faster than `size` calls with arguments of the types `kinds`."""
-    if control.SUBQUERY_ROWS_MIN <= size < control.CHEAP_ROWS_MIN and type(function) is Lambda:
+    if control.SUBQUERY_ROWS_MIN <= size < control.COMPUTED_ROWS_MIN and type(function) is Lambda:
         uses = function.code.columns.uses()
         if rt.schema.names.keys().isdisjoint(uses.names):
             return size >= control.BATCH_ROWS_MIN and Doc in kinds

@@ -13,11 +13,10 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.state import NeedsRows, Runtime
 
 BATCH_ROWS = 512  # The most rows for which an expression is evaluated at once.
-# For fewer rows than these, the plain evaluator is faster. The more work the rows share, the sooner
-# a batch repays its fixed cost for each expression.
-SUBQUERY_ROWS_MIN = 4  # The rows share the plan of a subquery.
-BATCH_ROWS_MIN = 8  # They share the reading of documents.
-CHEAP_ROWS_MIN = 32  # They are only computed, or only scanned.
+# The fewest rows for which a batch is faster than the plain evaluator, by the work that they share.
+SUBQUERY_ROWS_MIN = 4  # The plan of a subquery.
+BATCH_ROWS_MIN = 8  # The reading of documents.
+COMPUTED_ROWS_MIN = 32  # Only the calls of a function.
 T = TypeVar("T")
 
 
