@@ -99,14 +99,11 @@ def nulls(rt: Runtime, column: Column) -> list[bool]:
         if documents_of(rt, column) is not None:
             return [False] * column.size
     else:
-        documents_of(rt, column.take(places_of(map(_is_document, column.values()), column.size)))
+        is_document = map(isinstance, column.values(), repeat(Doc))
+        documents_of(rt, column.take(places_of(is_document, column.size)))
     return [
         value is None or (type(value) is Doc and not exists(rt, value)) for value in column.values()
     ]
-
-
-def _is_document(value: Any) -> bool:
-    return type(value) is Doc
 
 
 def call_method(rt: Runtime, method: Method, this: Column, arguments: Sequence[Column]) -> Column:

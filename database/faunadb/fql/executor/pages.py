@@ -127,10 +127,8 @@ def _end_of_batch(step: int, count: int) -> int:
 
 def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
     items, next_after = page(rt, source.source, size, after)
-    if items:
-        function = Repeated(source.function, len(items))
-        items = mapped(rt, function, Column(items), source.at, {}).values()
-    return items, next_after
+    function = Repeated(source.function, len(items))
+    return mapped(rt, function, Column(items), source.at, {}).values(), next_after
 
 
 def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:

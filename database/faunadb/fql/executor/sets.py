@@ -206,8 +206,7 @@ class AllSet(SetValue):
         """Decode each document and yield those that `reader` may read."""
         for doc_id, row in rows:
             document = decode(row)
-            rt.charge(ROW_STEPS)
-            rt.charge_bytes_read()
+            _charge_row(rt)
             doc = document_value(rt, document, self.at, at)
             if rt.run_as(reader, may_read, rt, doc, document, at):
                 yield doc, doc_id

@@ -69,9 +69,8 @@ class Admit(Filter):
     def __init__(
         self, source: Operator, formula: Formula, on_rejected: Callable[[int], None] | None
     ) -> None:
-        super().__init__(source)
+        super().__init__(source, on_rejected)
         self._formula = formula
-        self._on_rejected = on_rejected
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         assert isinstance(column, Documents)
@@ -99,10 +98,6 @@ class Admit(Filter):
                 results = map(one.admits, values)
             found = list(map(and_, found, results))
         return found
-
-    def on_read(self, rt: Runtime, rejected: int) -> None:  # noqa: ARG002
-        if self._on_rejected is not None:
-            self._on_rejected(rejected)
 
 
 class InOrder(Operator):

@@ -5,6 +5,8 @@ import pytest
 from support.fql import batch_data
 from support.fql.engine_store import EngineStore
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 EACH = "reads the set of each row by itself"
 REASONS = {
     "C.byT(d).count()": [],

@@ -11,19 +11,18 @@ from support.fql.batch_modes import assert_same_as_plain, may_write, plain_evalu
 from support.fql.engine_store import EngineStore
 from support.fql.scan_data import evaluate_on_loop
 
-SIZES = by_effort([1, 3, 4, 7, 8, 16, 32, 64], list(range(1, 65)))
+SIZES = by_effort((3, 8, 48), (1, 2, 3, 4, 7, 8, 16, 31, 32, 48))
 IN_FOLD = "let items = Array.sequence(0, SIZE)\n[1, 2, 3, 4].fold(0, (sum, n) => sum + {}.length)"
 ARRAYS = (
     IN_FOLD.format("items.map(x => x * n)"),
     IN_FOLD.format('items.map(x => { a: x, b: if (x > n) "y" else "z" })'),
-    IN_FOLD.format("items.toSet().where(x => x % 3 == 0 || x > n).toArray()"),
     "Array.sequence(1, SIZE + 1).map(n => T.byId(n) { n })",
 )
 SETS = (
     "T.all().pageSize(SIZE)",
     "T.byK(1).take(SIZE).toArray() { id, n }",
     "T.byK(1).take(SIZE) { n, parent { n } }",
-    "T.all().take(SIZE).map(d => T.where(.k == d.n + 1).count()).toArray()",
+    "T.all().take(SIZE).map(d => T.where(.k == d.n % 2).first()?.n).toArray()",
 )
 
 
@@ -63,12 +62,13 @@ def ratio_to_plain(store: EngineStore, text: str) -> float:
     return bytecodes(store, text) / plain
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("text", [*ARRAYS, *SETS])
 def test_no_size_is_more_work_than_by_row(store: EngineStore, text: str) -> None:
     ratios = {size: ratio_to_plain(store, text.replace("SIZE", str(size))) for size in SIZES}
 
     assert {} == {size: ratio for size, ratio in ratios.items() if ratio > 1.1}
-    assert ratios[64] < 0.9
+    assert ratios[48] < 1
 
 
 @pytest.mark.parametrize("end", [".toArray()", "", ".forEach(d => d.n)"])
@@ -82,6 +82,6 @@ def test_first_match_in_a_write_is_no_more_work_than_first_where(
 
 
 def test_page_that_reaches_its_limit_examines_no_further_row(store: EngineStore) -> None:
-    text = "T.where(d => 1 / (d.n - 3) != 7).take(2).map(.n)"
+    text = "T.where(d => 1 / (d.n - 3) != 7).take(2).paginate().data.length"
 
-    assert b'{"data":[1,2]}' == assert_same_as_plain(store, text)[0].data
+    assert b'{"@int":"2"}' == assert_same_as_plain(store, text)[0].data

@@ -27,15 +27,17 @@ class Filter(Operator):
 
     `row_count` elements of the source have been read. The last one that has been returned is the
     `last_row`-th. The consumer may set `rows_max`, beyond which no further element is read.
+    `on_rejected` gets the number of rows that have not passed in each batch of the source.
     """
 
     __slots__ = (
-        "_batch", "_first_reads", "_passed", "_pending", "last_row", "memo", "row_count",
-        "rows_max", "source",
+        "_batch", "_first_reads", "_on_rejected", "_passed", "_pending", "last_row", "memo",
+        "row_count", "rows_max", "source",
     )  # fmt: skip
 
-    def __init__(self, source: Operator) -> None:
+    def __init__(self, source: Operator, on_rejected: Callable[[int], None] | None = None) -> None:
         self.source = source
+        self._on_rejected = on_rejected
         self.memo: Memo = {}
         self.row_count = 0
         self.last_row = 0
@@ -49,8 +51,10 @@ class Filter(Operator):
         """Return whether to keep each row."""
         raise NotImplementedError
 
-    def on_read(self, rt: Runtime, rejected: int) -> None:
+    def on_read(self, rt: Runtime, rejected: int) -> None:  # noqa: ARG002
         """Account for a batch of the source, of which `rejected` rows have not passed."""
+        if self._on_rejected is not None:
+            self._on_rejected(rejected)
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
         if not self._pending and not self._fill(rt, wanted):
@@ -131,22 +135,17 @@ class Equal(Filter):
 class Authorize(Filter):
     """The documents that the reader of `scan` may read. `on_hidden` gets the number of others."""
 
-    __slots__ = ("_on_hidden", "_scan")
+    __slots__ = ("_scan",)
 
     def __init__(
         self, source: Operator, scan: Scan, on_hidden: Callable[[int], None] | None = None
     ) -> None:
-        super().__init__(source)
+        super().__init__(source, on_hidden)
         self._scan = scan
-        self._on_hidden = on_hidden
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         assert isinstance(column, Documents)
         return readable(rt, column, self._scan, self.memo)
-
-    def on_read(self, rt: Runtime, rejected: int) -> None:  # noqa: ARG002
-        if self._on_hidden is not None:
-            self._on_hidden(rejected)
 
 
 def authorized(

@@ -287,17 +287,14 @@ class Fallback(Operator):
         try:
             batch = self._source.next(rt, wanted)
         except Unusual:
-            batch = self._switch().next(rt, wanted)
+            last = self._last
+            position = None if last is None else last.position(last.column.size - 1)
+            self._source = Rows(self._rest(self._count, position))
+            batch = self._source.next(rt, wanted)
         if batch is not None and batch.column.size:
             self._count += batch.column.size
             self._last = batch
         return batch
-
-    def _switch(self) -> Operator:
-        last = self._last
-        position = None if last is None else last.position(last.column.size - 1)
-        self._source = Rows(self._rest(self._count, position))
-        return self._source
 
 
 class Observed(Operator):

@@ -2,10 +2,14 @@
 
 from itertools import product
 
+import pytest
+
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.writes.effects import conflicts
 from support.fql.engine_store import EngineStore
 from support.fql.scan_data import evaluate
+
+pytestmark = pytest.mark.usefixtures("small_batches")
 
 SCHEMA = """collection T {
   index byKind { terms [.kind] }
