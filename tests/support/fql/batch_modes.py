@@ -24,7 +24,6 @@ _THRESHOLDS = {
     for name in ("SUBQUERY_ROWS_MIN", "BATCH_ROWS_MIN", "COMPUTED_ROWS_MIN")
 }
 _SIZES = (
-    (control, "BATCH_ROWS", (1, 2, 7, 512, 512)),
     (filters, "AHEAD_ROW_STEPS", (0, 256, 256)),
     (subqueries, "SETS_MAX", (2, 64)),
     (groups, "ENTRIES_MAX", (2, 64)),
@@ -58,11 +57,12 @@ def begin_batches_at(patch: pytest.MonkeyPatch, rows: int) -> None:
 def random_sizes(rng: random.Random) -> Iterator[None]:
     """Choose the sizes of batches and blocks for the queries inside the block."""
     with pytest.MonkeyPatch.context() as patch:
-        for module, name, sizes in _SIZES:
-            patch.setattr(module, name, rng.choice(sizes))
-        rows = rng.choice((1, 1, 3, None))
+        patch.setattr(control, "BATCH_ROWS", rng.choice((1, 2, 7, 512, 512)))
+        rows = rng.choice((1, 3, None))
         for name, default in _THRESHOLDS.items():
             patch.setattr(control, name, rows or default)
+        for module, name, sizes in _SIZES:
+            patch.setattr(module, name, rng.choice(sizes))
         yield
 
 
