@@ -37,6 +37,7 @@ from faunadb.fql.executor.aggregates import (
     Report,
     aggregate_groups,
 )
+from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.control import batched
 from faunadb.fql.executor.batches.filters import Equal, Where, authorized
 from faunadb.fql.executor.batches.operators import (
@@ -205,8 +206,7 @@ class AllSet(SetValue):
         """Decode each document and yield those that `reader` may read."""
         for doc_id, row in rows:
             document = decode(row)
-            rt.charge(ROW_STEPS)
-            rt.charge_bytes_read()
+            _charge_row(rt)
             doc = document_value(rt, document, self.at, at)
             if rt.run_as(reader, may_read, rt, doc, document, at):
                 yield doc, doc_id
@@ -254,7 +254,7 @@ class IndexSet(SetValue):
         return found if rt.hints is None else self._recorded(rt, found)
 
     def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
-        if rt.in_predicate or not self._is_plain(rt):
+        if rt.in_predicate or not (_is_unfiltered(rt, self) or self.is_granted(rt)):
             return SetValue.first_element(self, rt)
         definition, rows, reader, at = self._open(rt, None)
         if (entry := first_entry(rt, self, definition, rows)) is None:
@@ -296,12 +296,6 @@ class IndexSet(SetValue):
         if rt.hints is not None:
             for doc in docs:
                 rt.hints.on_index_result(self, doc)
-
-    def _is_plain(self, rt: Runtime) -> bool:
-        """Return whether no read predicate needs to see each document."""
-        reader = rt.context_for(self.author)
-        at = read_time(rt, self.at)
-        return is_unrestricted(rt, reader, self.coll, at) or self.is_granted(rt)
 
     def is_granted(self, rt: Runtime) -> bool:
         """Return whether the terms prove a read predicate for every document of this lookup."""
@@ -572,7 +566,7 @@ class TakeSet(SetValue):
         taken, inner = (0, None) if after is None else after
         if (left := self.limit - taken) <= 0:
             return None
-        found = open_set(rt, head(self.source, left, inner), inner, Demand.SOME)
+        found = open_head(rt, self.source, left, inner)
         return Numbered(found, lambda number, position: [taken + number, position], left)
 
     def reverse(self) -> SetValue:
@@ -766,6 +760,25 @@ def head(source: SetValue, count: int, after: Any = None) -> SetValue:
     else:
         return source
     return source if inner is source.source else replace(source, source=inner)
+
+
+def open_head(rt: Runtime, source: SetValue, count: int, after: Any) -> Operator:
+    """Return the operator for reading at most `count` elements after the position `after`.
+
+    A few elements are read by row, unless a filter could read ahead to find them.
+    """
+    source = head(source, count, after)
+    is_few = count < control.BATCH_ROWS_MIN
+    if is_few and (not rt.may_read_ahead or _is_unfiltered(rt, source)):
+        return Rows(source.elements(rt, after))
+    return open_set(rt, source, after, Demand.SOME)
+
+
+def _is_unfiltered(rt: Runtime, source: SetValue) -> bool:
+    """Return whether `source` is a scan of which its reader may read every document."""
+    if not isinstance(source, AllSet | IndexSet):
+        return False
+    return is_unrestricted(rt, rt.context_for(source.author), source.coll, read_time(rt, source.at))
 
 
 def reversed_set(rt: Runtime, source: SetValue) -> SetValue:

@@ -51,6 +51,8 @@ from support.fql.skip_scans import counted_skip_scans
 from support.resources import leaves_nothing_behind
 from support.store.memory import MemoryKeyValue
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 PRODUCT = Path(faunadb.__file__).parent
 CURSOR = re.compile(rb'"after":("[^"]+")')
 

@@ -13,7 +13,10 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.state import NeedsRows, Runtime
 
 BATCH_ROWS = 512  # The most rows for which an expression is evaluated at once.
-BATCH_ROWS_MIN = 3  # For fewer rows, the plain evaluator is faster.
+# The fewest rows for which a batch is faster than the plain evaluator, by the work that they share.
+SUBQUERY_ROWS_MIN = 4  # The plan of a subquery.
+BATCH_ROWS_MIN = 8  # The reading of documents.
+COMPUTED_ROWS_MIN = 32  # Only the calls of a function.
 T = TypeVar("T")
 
 

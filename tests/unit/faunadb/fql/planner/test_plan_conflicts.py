@@ -2,11 +2,15 @@
 
 from itertools import product
 
+import pytest
+
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.writes.effects import conflicts
 from support.fql.engine_store import EngineStore
 from support.fql.scan_data import evaluate
 from support.fql.skip_scans import counted_skip_scans
+
+pytestmark = pytest.mark.usefixtures("small_batches")
 
 SCHEMA = """collection T {
   index byKind { terms [.kind] }

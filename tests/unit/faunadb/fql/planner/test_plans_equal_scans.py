@@ -32,6 +32,8 @@ from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.skip_scans import counted_skip_scans
 from support.fql.work import measure
 
+pytestmark = pytest.mark.usefixtures("small_batches")
+
 LONG = "m" * 300  # Index keys hold only the beginning of this string.
 FAMILIES = [
     ["0", "0.0", "-0.0", "1", "1.0", "1.5", "-1", "2", "Math.NaN", "Math.Infinity"],
