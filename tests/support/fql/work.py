@@ -1,14 +1,17 @@
 """Measurement of the work that a query really does, whatever its statistics show to its caller."""
 
+import sys
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from faunadb.fql import evaluate
+from faunadb.model.codec import QueryResponse
 from faunadb.store.row_blocks import DocumentBlock, DocumentLookup, EntryBlock
 from faunadb.store.rows import IndexRows
 from faunadb.store.writes.buffer import Buffer
 from support.fql.engine_store import EngineStore
+from support.fql.scan_data import evaluate as evaluate_in_worker
 
 
 class Work(NamedTuple):
@@ -68,3 +71,23 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         response = store.query(text, who, commit=False, **options)
     steps, documents, plan = totals[-1]
     return Work(steps, documents, keys[0], plan, response)
+
+
+def count_calls(store: EngineStore, text: str, who: str) -> tuple[int, QueryResponse]:
+    """Return the calls of Python and C functions for a compiled query, and its response.
+
+    Unlike steps and keys, they include planning, authorization and the overhead of each batch.
+    """
+    count = 0
+
+    def on_event(_frame: Any, event: str, _argument: Any) -> None:
+        nonlocal count
+        count += event in ("call", "c_call")
+
+    evaluate_in_worker(store, text, who)
+    sys.setprofile(on_event)
+    try:
+        response, _ = evaluate_in_worker(store, text, who)
+    finally:
+        sys.setprofile(None)
+    return count, response

@@ -1,0 +1,232 @@
+"""Each way to write a query costs at most twice the cheapest way that reads the same data.
+
+A question is generated, and is then rewritten into forms with the same result. Each form runs with
+a token under a tenant predicate and with a server key. Its cost is the number of its calls.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from itertools import product
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+import pytest
+
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from support.effort import sample, seeds
+from support.fql.engine_store import EngineStore
+from support.fql.work import count_calls
+
+MANUAL = Path(__file__).parents[5] / "docs/how-to/query-plans.md"
+SCHEMA = """
+collection Clinic {}
+collection Staff {}
+collection Doctor {}
+collection Patient { index byClinic { terms [.clinic] } }
+collection Visit {
+  index byStart { terms [.clinic]; values [.start] }
+  index byPatient { terms [.clinic, .patient]; values [.start] }
+}
+role staff {
+  membership Staff
+  privileges Doctor { read { predicate (d => d.clinic == Query.identity()!.clinic!) } }
+  privileges Patient { read { predicate (p => p.clinic == Query.identity()!.clinic!) } }
+  privileges Visit { read { predicate (v => v.clinic == Query.identity()!.clinic!) } }
+  privileges Clinic { read }
+}"""
+DATA = """
+let clinic = Clinic.create({ id: 1 })
+Set.sequence(0, 30).forEach(n => Doctor.create({ id: n, clinic: clinic, n: n }))
+Set.sequence(0, 300).forEach(n => Patient.create({ id: n, clinic: clinic, n: n }))
+Set.sequence(0, 360).forEach(n => Visit.create({
+  id: n, clinic: clinic, patient: Patient(n % 60), doctor: Doctor(n % 29), start: 10 * n,
+  room: n % 7, status: if (n < 180) "done" else "booked" }))
+Token.create({ document: Staff.create({ clinic: clinic }) }).secret"""
+ROWS = 30
+RATIO_MAX = 2
+EARLY_END_RATIO_MAX = 1.5  # Of a form that can end early, to one that reads everything.
+
+
+class Form(NamedTuple):
+    """A query. `is_whole` means that it reads all of a set, although a part decides the result.
+
+    With `is_later_page`, the work is that of the cursor which `text` returns.
+    """
+
+    text: str
+    is_whole: bool = False
+    is_later_page: bool = False
+
+
+# The forms that may cost more. Each key is a row of the manual's table, which has the remedy.
+EXCEPTIONS: dict[str, Callable[[Form, str], bool]] = {
+    "A server key omits the tenant field": lambda form, who: (
+        who == "server" and "Visit.where" in form.text
+    ),
+}
+# S is a set and P a predicate. N is its negation, and B is the body of a function like it.
+HAS_MATCH = [
+    "{S}.any({P})", "!{S}.every({N})", "{S}.where({P}).nonEmpty()", "!{S}.where({P}).isEmpty()",
+    "{S}.firstWhere({P}) != null", "{S}.where({P}).first() != null",
+    "{S}.where({P}).take(1).count() > 0", "{S}.map({P}).includes(true)",
+]  # fmt: skip
+HAS_MATCH_IN_WHOLE = [
+    "{S}.where({P}).count() > 0", "{S}.where({P}).toArray().nonEmpty()",
+    "{S}.lastWhere({P}) != null", "{S}.toArray().any({P})", "!{S}.toArray().every({N})",
+    "{S}.toArray().where({P}).nonEmpty()", "{S}.toArray().indexWhere({P}) != null",
+    "{S}.toArray().map({P}).includes(true)",
+]  # fmt: skip
+VISIT_TESTS = ['v.status == "booked"', 'v.status == "lost"', "v.room == 3", "v.doctor.n > 20"]
+VISITS = ["Visit.where(.patient == p)", "Visit.byPatient(p.clinic, p)"]
+
+
+def forms_of(early: list[str], whole: list[str], source: str, test: str, row: str) -> list[Form]:
+    """Fill in the templates. `test` is a condition on `v`, and `row` has `{}` for each result."""
+    parts = {"S": source, "P": f"v => {test}", "N": f"v => !({test})"}
+    return [
+        Form(row.format(template.format(**parts)), template in whole) for template in early + whole
+    ]
+
+
+def for_each_patient(early: list[str], whole: list[str], rng: Random) -> list[Form]:
+    test = rng.choice(VISIT_TESTS)
+    row = f"Patient.all().take({ROWS}).map(p => {{}}).toArray()"
+    return [form for source in VISITS for form in forms_of(early, whole, source, test, row)]
+
+
+def match_in_collection(rng: Random) -> list[Form]:
+    test = rng.choice(["v.n < 0", "v.n == 250", "v.n * 2 > 400"])
+    return forms_of(HAS_MATCH, HAS_MATCH_IN_WHOLE, "Patient.all()", test, "{}")
+
+
+def match_in_subquery(rng: Random) -> list[Form]:
+    return for_each_patient(HAS_MATCH, HAS_MATCH_IN_WHOLE, rng)
+
+
+def first_match_in_subquery(rng: Random) -> list[Form]:
+    order, opposite = rng.sample([".start", "desc(.start)"], 2)
+    early = [
+        f"{{S}}.where({{P}}).order({order}).first()?.id",
+        f"{{S}}.where({{P}}).order({opposite}).last()?.id",
+        f"{{S}}.where({{P}}).order({order}).take(1).toArray().first()?.id",
+        f"{{S}}.where({{P}}).order({order}).map(.id).first()",
+        f"{{S}}.order({order}).firstWhere({{P}})?.id",
+    ]
+    whole = [
+        f"{{S}}.where({{P}}).order({order}).toArray().first()?.id",
+        f"{{S}}.order({order}).toArray().firstWhere({{P}})?.id",
+    ]
+    return for_each_patient(early, whole, rng)
+
+
+def latest_in_subquery(rng: Random) -> list[Form]:
+    early = [
+        "{S}.order(desc(.start)).first()?.start", "{S}.order(.start).last()?.start",
+        "{S}.max(.start)",
+    ]  # fmt: skip
+    return for_each_patient(early, ["{S}.map(.start).toArray().last()"], rng)
+
+
+def subquery_in_predicate(rng: Random) -> list[Form]:
+    """Return the forms that count the numbers for which a subquery finds nothing."""
+    numbers = f"Array.sequence(0, {ROWS})"
+    tests = rng.choice([
+        ["Visit.where(.start >= 4 * n && .start < 4 * n + 4).isEmpty()",
+         "Visit.byStart(Clinic(1), { from: 4 * n, to: 4 * n + 3 }).isEmpty()"],
+        ["Visit.where(.patient == Patient(3 * n)).isEmpty()",
+         "Visit.byPatient(Clinic(1), Patient(3 * n)).count() == 0"],
+    ])  # fmt: skip
+    templates = [
+        "{A}.where({P}).length", "{A}.filter({P}).length", "{A}.toSet().where({P}).count()",
+        "{A}.map({P}).where(x => x).length", "{A}.flatMap(n => if ({T}) [n] else []).length",
+    ]  # fmt: skip
+    pairs = product(templates, tests)
+    return [Form(one.format(A=numbers, P=f"n => {test}", T=test)) for one, test in pairs]
+
+
+def search_in_array(rng: Random) -> list[Form]:
+    test = f"Visit.byPatient(Clinic(1), Patient(v)).count() == {rng.choice([0, 7])}"
+    early = [
+        "{S}.any({P})", "!{S}.every({N})", "{S}.indexWhere({P}) != null", "{S}.toSet().any({P})",
+        "{S}.reverse().lastIndexWhere({P}) != null", "{S}.toSet().where({P}).nonEmpty()",
+    ]  # fmt: skip
+    whole = ["{S}.firstWhere({P}) != null", "{S}.map({P}).includes(true)"]
+    return forms_of(early, whole, "Array.sequence(0, 90)", test, "{}")
+
+
+def later_page(rng: Random) -> list[Form]:
+    source, value = rng.choice([
+        *(("Patient.all()", f"{visits}.count()") for visits in VISITS),
+        *(("Patient.all()", f"{visits}.order(desc(.start)).first()?.room") for visits in VISITS),
+        ("Visit.byStart(Clinic(1))", "[p.start, p.patient.n, p.doctor.n]"),
+        ("Doctor.all().concat(Doctor.all())", "p.n"),
+    ])  # fmt: skip
+    page = f".map(p => {value}).paginate({ROWS})"
+    return [
+        Form(f"{source}.drop({ROWS}){page}.data"),
+        Form(f"{source}{page}.after", is_later_page=True),
+    ]
+
+
+QUESTIONS = [
+    match_in_collection, match_in_subquery, first_match_in_subquery, latest_in_subquery,
+    subquery_in_predicate, search_in_array, later_page,
+]  # fmt: skip
+
+
+class Clinic:
+    """The database, and the secrets of its callers."""
+
+    def __init__(self) -> None:
+        self.store = EngineStore(typechecked=False)
+        response = self.store.schema(SchemaRequest("update", (("main.fsl", SCHEMA),)))
+        assert 200 == response["status"], response
+        self.secrets = {"token": self.store.data(DATA), "server": "server"}
+
+    def measure(self, form: Form, who: str) -> tuple[int, bytes]:
+        """Return the cost and the result."""
+        text = form.text
+        if form.is_later_page:
+            text = f"Set.paginate({json.dumps(self.store.data(text, self.secrets[who]))}).data"
+        calls, response = count_calls(self.store, text, self.secrets[who])
+        assert 200 == response.http_status, (form, response.summary)
+        return calls, response.data
+
+
+@pytest.fixture(scope="module")
+def clinic() -> Clinic:
+    return Clinic()
+
+
+def expensive_forms(clinic: Clinic, forms: list[Form]) -> Iterator[str]:
+    """Compare the results of `forms` for all callers, and describe each that costs too much."""
+    runs = {run: clinic.measure(*run) for run in product(forms, clinic.secrets)}
+    _, expected = next(iter(runs.values()))
+    for (form, who), (calls, result) in runs.items():
+        assert expected == result, (form, who)
+        if any(applies(form, who) for applies in EXCEPTIONS.values()):
+            continue
+        for (other, caller), (least, _) in sorted(runs.items(), key=lambda run: run[1]):
+            ratio_max = RATIO_MAX
+            if other.is_whole and not form.is_whole and caller == who:
+                ratio_max = EARLY_END_RATIO_MAX
+            if other.is_whole >= form.is_whole and calls > ratio_max * least:
+                yield f"{calls / least:.1f} times: {who}: {form.text}, not {caller}: {other.text}"
+                break
+
+
+@pytest.mark.generated
+@pytest.mark.parametrize("seed", seeds(1, 6, 20))
+@pytest.mark.parametrize("question", QUESTIONS)
+def test_form_costs_at_most_twice_the_cheapest_that_reads_the_same_data(
+    clinic: Clinic, question: Callable[[Random], list[Form]], seed: int
+) -> None:
+    forms = sample(question(Random(seed)), 4)
+
+    assert [] == list(expensive_forms(clinic, forms))
+
+
+@pytest.mark.parametrize("exception", EXCEPTIONS)
+def test_manual_lists_each_exception(exception: str) -> None:
+    assert f"\n| {exception}" in MANUAL.read_text()
