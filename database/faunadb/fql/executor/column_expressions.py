@@ -557,19 +557,13 @@ def _call_builtin(
 ) -> Column:
     if _are_repeated(columns := [this, *arguments]):
         return _each(lambda value, *args: method(rt, value, args), columns, frame.size)
-    if method is METHODS[list]["map"] and len(arguments) == 1 and _take_one(arguments[0]):
+    if method is METHODS[list]["map"] and len(arguments) == 1 and subqueries.take_one(arguments[0]):
         return _map_arrays(rt, this, arguments[0], frame.inner_memo(id(link)))
     if (found := subqueries.call_method(rt, method, this, arguments)) is not None:
         return found
     if type(method) is Method:
         return call_method(rt, method, this, arguments)
     return Column(list(map(method, repeat(rt), this.values(), rows_of(arguments, frame.size))))
-
-
-def _take_one(functions: Column) -> bool:
-    """Return whether all `functions` are lambdas with one parameter."""
-    is_lambda = functions.kinds() == {Lambda}
-    return is_lambda and all(function.code.parameters == 1 for function in functions.values())
 
 
 _LINKS: dict[type, Callable[[Runtime, _Frame, Column, Any], Column]] = {

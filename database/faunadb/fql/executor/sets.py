@@ -80,7 +80,12 @@ from faunadb.fql.executor.sorting import (
 )
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
 from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, ROW_STEPS, STEP_BYTES
-from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback
+from faunadb.fql.runtime.calls import (
+    add_callback_frame,
+    call_set_callback,
+    call_value,
+    predicate_result,
+)
 from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value
@@ -827,12 +832,38 @@ def _count(rt: Runtime, source: SetValue) -> int:
 def contains(rt: Runtime, source: SetValue, value: Any) -> bool:
     """Return whether an element is equal to `value`."""
 
-    def search() -> bool:
-        if not (rt.is_batched and rt.may_read_ahead):
-            return any(structurally_equal(rt, item, value) for item in iterate(rt, source))
-        return first_from(rt, Equal(open_set(rt, source, None, Demand.SOME), value)) is not None
+    def passes(item: Any) -> bool:
+        rt.charge(1)
+        return structurally_equal(rt, item, value)
 
-    return batched(rt, search) if rt.may_read_ahead else search()
+    return _search(rt, source, passes, partial(Equal, value=value)) is not None
+
+
+def find(rt: Runtime, source: SetValue, predicate: Any, *, outcome: bool) -> tuple[Any, Any] | None:
+    """Return the first element for which `predicate` has this `outcome`, and its position."""
+
+    def passes(item: Any) -> bool:
+        is_found = predicate_result(call_value(rt, predicate, (item,))) is outcome
+        if rt.hints is not None and not is_found:
+            rt.hints.on_rejection(predicate)
+        return is_found
+
+    return _search(
+        rt, source, passes, partial(Where, function=predicate, at=rt.at, outcome=outcome)
+    )
+
+
+def _search(
+    rt: Runtime, source: SetValue, passes: Callable[[Any], bool], filter_of: Callable[..., Operator]
+) -> tuple[Any, Any] | None:
+    """Return the first element that `passes`. `filter_of` does the same test in batches."""
+
+    def read() -> tuple[Any, Any] | None:
+        if rt.is_batched and rt.may_read_ahead:
+            return first_from(rt, filter_of(open_set(rt, source, None, Demand.SOME)))
+        return next((one for one in source.elements(rt, None) if passes(one[0])), None)
+
+    return batched(rt, read) if rt.may_read_ahead else read()
 
 
 def _too_many_elements(remedy: str) -> QueryError:

@@ -2,11 +2,14 @@
 
 The sets of one place in the code have the same shape. Their elements are read as one column, in
 which each set has a group of consecutive rows, and their functions are applied to that column. The
-planner reads the lookups (`planner/groups.py`). A set that it leaves out is read by itself.
+planner reads the lookups (`planner/groups.py`). A set that it leaves out is read by itself. The
+predicates of the arrays of a batch are applied in the same way.
 """
 
 from collections.abc import Callable, Sequence
-from operator import attrgetter
+from functools import partial
+from itertools import chain
+from operator import attrgetter, not_
 from typing import Any, NamedTuple
 
 from faunadb.fql.executor.aggregates import Report, aggregate_all, aggregate_groups
@@ -21,6 +24,7 @@ from faunadb.fql.executor.batches.columns import (
     shared,
     split,
 )
+from faunadb.fql.executor.batches.filters import read_ahead
 from faunadb.fql.executor.batches.operators import ALL, Demand
 from faunadb.fql.executor.sets import (
     AllSet,
@@ -30,11 +34,14 @@ from faunadb.fql.executor.sets import (
     OrderSet,
     TakeSet,
     WhereSet,
+    reversed_set,
 )
+from faunadb.fql.runtime.budget import NODES_PER_STEP
 from faunadb.fql.runtime.registry import METHODS, Method
 from faunadb.fql.runtime.state import READ, Collection, Lambda, Runtime, SetValue
 
 SETS_MAX = 64  # The sets that are read together.
+GROWTH = 8  # Of the part of a set that is read, each time that it proves too short.
 _source_of, _function_of = attrgetter("source"), attrgetter("function")
 # The fields in which the sets of one subquery must be identical. Integers need only be equal.
 _SHAPES: dict[type, Callable[[Any], Any]] = {
@@ -98,22 +105,67 @@ def are_alike(sets: Sequence[Any]) -> bool:
     return len({id(one.at) for one in sets}) == 1 == len(set(map(_SHAPES[kind], sets)))
 
 
-def filtered(rt: Runtime, groups: Groups, filters: Sequence[Sequence[Any]], count: int) -> Groups:
-    """Apply `filters`, each of which has a `WhereSet` for each group, from the inside out.
+class Test(NamedTuple):
+    """The predicate of each group, its read time, and the `outcome` that lets an element pass."""
 
-    A group had the first `count` elements of its source. If it loses one, it may need more.
+    predicates: Sequence[Any]
+    at: int | None
+    outcome: bool = True
+
+
+# It returns the elements from `start` up to `end` of each group that is open.
+Window = Callable[[int, int, Sequence[bool]], Groups]
+
+
+def passing(rt: Runtime, window: Window, tests: Sequence[Test], count: int) -> Groups:
+    """Return the first `count` elements of each group that pass all `tests`.
+
+    The groups that have too few continue together, in growing windows. That has a surplus, so a
+    query that may write leaves them unread.
     """
-    before = groups.sizes
-    for level in filters:
+    first_reads = rt.reads
+    start, end = 0, count
+    is_open = [True] * len(tests[0].predicates)
+    found: list[Any] = [[]] * len(is_open)
+    while any(is_open) and (not start or rt.may_read_ahead):
+        tested = window(start, end, is_open)
+        rows = tested.column.size + rt.reads - first_reads
+        read = partial(_passed, rt, tested, tests)
+        passed = read_ahead(rt, rows, read) if start else read()
+        if not start and (end not in tested.sizes or passed.sizes == tested.sizes):
+            return passed
+        for number, more in enumerate(passed.lists()):
+            if is_open[number]:
+                found[number] = None if more is None else (found[number] + more)[:count]
+                is_open[number] = tested.sizes[number] == end - start and len(found[number]) < count
+        start, end = end, GROWTH * end
+    return groups_of(
+        [None if is_short else one for one, is_short in zip(found, is_open, strict=True)]
+    )
+
+
+def _passed(rt: Runtime, groups: Groups, tests: Sequence[Test]) -> Groups:
+    for predicates, at, outcome in tests:
         if groups.column.size:
-            predicates = groups.callbacks(list(map(_function_of, level)))
-            results = accepted(rt, predicates, groups.column, level[0].at, {}, rows_min=1)
-            keep = list(map(bool, results))
+            results = accepted(rt, groups.callbacks(predicates), groups.column, at, {}, rows_min=1)
+            keep = list(map(bool if outcome else not_, results))
             sizes = [None if part is None else sum(part) for part in groups.lists(keep)]
             groups = _selected(groups.column, keep, sizes)
-    is_short = [old == count and new != old for old, new in zip(before, groups.sizes, strict=True)]
-    pairs = zip(is_short, groups.sizes, strict=True)
-    return _truncated(groups, [None if short else size for short, size in pairs])
+    return groups
+
+
+def groups_of(lists: Sequence[list[Any] | None]) -> Groups:
+    """Return the elements of each list as a group. None is a set that has not been read."""
+    sizes = [None if one is None else len(one) for one in lists]
+    return Groups(Column(list(chain.from_iterable(filter(None, lists)))), sizes)
+
+
+def _window_of_lists(
+    rt: Runtime, lists: Sequence[Any], start: int, end: int, is_open: Sequence[bool]
+) -> Groups:
+    lists = [one if is_wanted else None for one, is_wanted in zip(lists, is_open, strict=True)]
+    rt.charge(len(lists) + sum([min(len(one), end) for one in lists if one]) // NODES_PER_STEP)
+    return groups_of([one and one[start:end] for one in lists])
 
 
 def _truncated(groups: Groups, sizes: list[int | None]) -> Groups:
@@ -184,13 +236,11 @@ def _grouped(
     columns = [
         groups.lists(groups.mapped(rt, same, sets[0].at)) for same in zip(*functions, strict=True)
     ]
-    results: list[Any] = []
-    sizes: list[int | None] = []
+    results = []
     for one, parts in zip(sets, zip(*columns, strict=True), strict=True):
         found = aggregate_groups(rt, one.key, one.aggregates, [parts]) if parts[0] else []
-        results += (found[::-1] if one.backward else found)[:count]
-        sizes.append(None if parts[0] is None else min(len(found), count))
-    return Groups(Column(results), sizes)
+        results.append(parts[0] and (found[::-1] if one.backward else found)[:count])
+    return groups_of(results)
 
 
 def _read_for_report(rt: Runtime, sets: Sequence[Any], demand: Demand) -> Groups | None:
@@ -206,6 +256,21 @@ def _read_for_report(rt: Runtime, sets: Sequence[Any], demand: Demand) -> Groups
 # ---------------------------------------------------------------- methods
 
 _UNREAD = object()  # The result for a set that must be read by itself.
+# For each method with a predicate: the outcome that it seeks, how often, and its result for those.
+_SEARCHES: dict[str, tuple[bool, int, Callable[[list[Any]], Any]]] = {
+    "any": (True, 1, bool),
+    "every": (False, 1, not_),
+    "filter": (True, ALL, list),
+    "where": (True, ALL, list),
+    "firstWhere": (True, ALL, lambda items: items[0] if items else None),
+    "lastWhere": (True, ALL, lambda items: items[-1] if items else None),
+}
+
+
+def _search(rt: Runtime, name: str, lists: Sequence[Any], predicates: Sequence[Any]) -> Any:
+    outcome, count, result = _SEARCHES[name]
+    tests = [Test(predicates, rt.at, outcome)]
+    return _each_group(passing(rt, partial(_window_of_lists, rt, lists), tests, count), result)
 
 
 def _each_group(groups: Groups | None, result: Callable[[list[Any]], Any]) -> list[Any] | None:
@@ -216,16 +281,23 @@ def _each_size(groups: Groups | None, result: Callable[[int], Any]) -> list[Any]
     return groups and [_UNREAD if size is None else result(size) for size in groups.sizes]
 
 
-def _aggregate(
-    rt: Runtime, kind: str, sets: Sequence[Any], selectors: Sequence[Any] | None = None
+def _of_whole(
+    rt: Runtime, name: str, sets: Sequence[Any], arguments: Sequence[Any] = ()
 ) -> list[Any] | None:
-    if selectors and not all(type(one) is Lambda for one in selectors):
-        return None
+    """Return the results of a search or of an aggregate, for which all of each set is read."""
+    if name in _SEARCHES or name == "includes":
+        if (groups := read_groups(rt, sets, ALL, Demand.WHOLE)) is None:
+            return None
+        if name in _SEARCHES:
+            return _search(rt, name, groups.lists(), arguments)
+        includes = METHODS[list][name]
+        pairs = zip(groups.lists(), zip(arguments), strict=True)
+        return [_UNREAD if items is None else includes(rt, items, args) for items, args in pairs]
     if (groups := _read_for_report(rt, sets, Demand.WHOLE)) is None:
         return None
-    if selectors:
-        groups = Groups(Column(groups.mapped(rt, selectors, rt.explicit_at)), groups.sizes)
-    return _each_group(groups, lambda values: aggregate_all(rt, kind, None, [values]))
+    if arguments:
+        groups = Groups(Column(groups.mapped(rt, arguments, rt.explicit_at)), groups.sizes)
+    return _each_group(groups, lambda values: aggregate_all(rt, name, None, [values]))
 
 
 def _results(rt: Runtime, name: str, sets: Sequence[Any], *args: Sequence[Any]) -> list[Any] | None:
@@ -235,41 +307,60 @@ def _results(rt: Runtime, name: str, sets: Sequence[Any], *args: Sequence[Any]) 
             return _each_group(read_groups(rt, sets, ALL, Demand.WHOLE), list)
         case "first", 0:
             groups = read_groups(rt, sets, 1, Demand.SOME)
-            return _each_group(groups, lambda items: items[0] if items else None)
+            return _each_group(groups, _SEARCHES["firstWhere"][2])
+        case "last", 0:
+            return _results(rt, "first", [reversed_set(rt, one) for one in sets])
         case "nonEmpty" | "isEmpty", 0:
             groups = read_groups(rt, sets, 1, Demand.COUNT)
             return _each_size(groups, lambda size: bool(size) == (name == "nonEmpty"))
         case "count", 0:
             return _each_size(_read_for_report(rt, sets, Demand.COUNT), int)
         case "sum" | "average", 0 | 1:
-            return _aggregate(rt, name, sets, *args)
+            return _of_whole(rt, name, sets, *args)
+        # By itself, each of these methods may end before the set does.
+        case ("min" | "max", 0 | 1) | ("any" | "every" | "includes" | "lastWhere", 1) if (
+            rt.may_read_ahead
+        ):
+            return read_ahead(rt, SETS_MAX * len(sets), partial(_of_whole, rt, name, sets, *args))
     return None
+
+
+def take_one(functions: Column) -> bool:
+    """Return whether all `functions` are lambdas with one parameter."""
+    is_lambda = functions.kinds() == {Lambda}
+    return is_lambda and all(function.code.parameters == 1 for function in functions.values())
 
 
 def call_method(
     rt: Runtime, method: Any, this: Column, arguments: Sequence[Column]
 ) -> Column | None:
-    """Return the results of a built-in that reads a set, or None for any other built-in."""
-    if type(method) is not Method or method.effect != READ or rt.effect_limit < READ:
+    """Return the results of a built-in that reads a set or searches an array, or else None."""
+    if type(method) is not Method or rt.effect_limit < READ:
         return None
-    if method.name == "firstWhere" and len(arguments) == 1:
-        if not this.kinds() <= {Collection, *_SHAPES}:
-            return None
-        if (where := METHODS[next(iter(this.kinds()))].get("where")) is None:
-            return None
+    name = method.name
+    if name in _SEARCHES and this.kinds() == {list} and list(map(take_one, arguments)) == [True]:
+        is_allowed = rt.may_read_ahead or _SEARCHES[name][1] == ALL
+        return (
+            Column(_search(rt, name, this.values(), arguments[0].values())) if is_allowed else None
+        )
+    if method.effect != READ or not this.kinds() <= {Collection, *_SHAPES}:
+        return None
+    if name == "firstWhere" and len(arguments) == 1:
+        where = METHODS[next(iter(this.kinds()))]["where"]
         sets = [where(rt, row[0], row[1:]) for row in rows_of([this, *arguments], this.size)]
         return call_method(rt, METHODS[WhereSet]["first"], Column(sets), ())
-    if not this.kinds() <= _SHAPES.keys() or type(this) is Repeated:
+    if Collection in this.kinds() or type(this) is Repeated:
         return None
     sets = this.values()
     columns = [column.values() for column in arguments]
     results: list[Any] = []
+    is_valid = name == "includes" or all(map(take_one, arguments))
     for part, *args in zip(*map(parts_of, [sets, *columns]), strict=True):
-        is_long = len(part) >= control.BATCH_ROWS_MIN
-        results += (is_long and _results(rt, method.name, part, *args)) or [_UNREAD] * len(part)
+        is_long = is_valid and len(part) >= control.BATCH_ROWS_MIN
+        results += (is_long and _results(rt, name, part, *args)) or [_UNREAD] * len(part)
     unread = [place for place, result in enumerate(results) if result is _UNREAD]
     if len(unread) >= control.BATCH_ROWS_MIN:
-        rt.report_rows(f"`{method.name}` reads the set of each row by itself")
+        rt.report_rows(f"`{name}` reads the set of each row by itself")
     for place in unread:
         results[place] = method(rt, sets[place], [column[place] for column in columns])
     return Column(results)

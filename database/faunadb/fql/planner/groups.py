@@ -9,7 +9,8 @@ Invariants: only lookups whose documents are all readable are made here.
 """
 
 from collections.abc import Sequence
-from itertools import accumulate, chain, product
+from functools import partial
+from itertools import accumulate, chain, compress, pairwise, product
 from math import prod
 from operator import attrgetter, length_hint
 from typing import Any, Protocol
@@ -17,12 +18,13 @@ from typing import Any, Protocol
 import msgspec
 from msgspec.structs import replace
 
-from faunadb.fql.executor.batches.columns import owners, selected
+from faunadb.fql.executor.batches.columns import Column, owners, selected
 from faunadb.fql.executor.batches.documents import Scanned
+from faunadb.fql.executor.batches.filters import read_ahead
 from faunadb.fql.executor.batches.operators import ALL, Demand, Unusual
 from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet, OrderSet, WhereSet
-from faunadb.fql.executor.subqueries import Groups, are_alike, filtered
+from faunadb.fql.executor.subqueries import GROWTH, Groups, Test, are_alike, passing
 from faunadb.fql.planner.choice import Ordering, direction
 from faunadb.fql.planner.constraints import Between, Formula, OneOf, intersected, member_key
 from faunadb.fql.planner.fields import Fields
@@ -74,19 +76,15 @@ def read_groups(
     goal = _goal_of(count, demand)
     if goal == ANY_ORDER and type(sets[0]) is OrderSet:
         sets = [without_order(rt, one) for one in sets]
-    ordered = sets[0] if type(sets[0]) is OrderSet else None
-    order = [] if ordered is None else order_of(ordered)
-    if ordered is not None and (not order or not are_alike(sets)):
-        return None
-    selections = sets if ordered is None else list(map(_source_of, sets))
-    levels: list[Sequence[Any]] = [selections]
-    while type(levels[-1][0]) is WhereSet and len(levels) <= FILTERS_MAX and are_alike(levels[-1]):
-        levels.append(list(map(_source_of, levels[-1])))
-    bases = levels.pop()
+    late, inner = _below_filters(sets)  # A plan does not include the filters after a sort.
+    late, sets = (late, inner) if type(inner[0]) is OrderSet else ([], sets)
+    order = order_of(sets[0]) if type(sets[0]) is OrderSet and are_alike(sets) else []
+    selections = list(map(_source_of, sets)) if order else sets
+    filters, bases = _below_filters(selections)
     base = bases[0]
-    if type(base) not in (AllSet, IndexSet) or not are_alike(bases) or base.backward:
+    if type(base) not in (AllSet, IndexSet) or not are_alike(bases) or (order and base.backward):
         return None
-    if base.lower is not None or base.upper is not None or (order and type(base) is IndexSet):
+    if base.lower is not None or base.upper is not None:
         return None
     if (bound := planner.statements.bind_each(rt, selections)) is None:
         return None
@@ -102,16 +100,35 @@ def read_groups(
         plan = _plan_of_filters(index, binding, arguments, planner.role_formula(rt, fields))
     if plan is None or (order and direction(index.values, order) is None):
         return None
-    filters = [] if plan.is_exact else levels[::-1]
+    if order and type(base) is IndexSet and len(order) < len(index.values):
+        return None  # Its ties are in the order of the other values, and not of the IDs.
+    tests = late if plan.is_exact else filters + late
     is_sorted_by_id = type(base) is AllSet and not order and bool(index.values)
-    if demand is Demand.COUNT and (count == ALL or not filters):
+    if demand is Demand.COUNT and (count == ALL or not tests):
         is_sorted_by_id = False  # The order decides only which documents a filter can fail on.
-    reader = _Reader(rt, binding, _granted(rt, plan, base, fields), order, demand)
-    groups = reader.read(count, is_sorted_by_id=is_sorted_by_id, has_filters=bool(filters))
-    if groups is not None and rt.hints is not None and type(base) is IndexSet:
+    is_counted = demand is Demand.COUNT and not tests
+    plan = _granted(rt, plan, base, fields)
+    reader = _Reader(
+        rt, binding, plan, order, is_sorted_by_id=is_sorted_by_id, is_counted=is_counted
+    )
+    groups = (
+        passing(rt, reader.window, tests, count)
+        if tests
+        else reader.window(0, count, [True] * len(sets))
+    )
+    if rt.hints is not None and type(base) is IndexSet:
         for call, docs in zip(bases, groups.lists(), strict=True):
             call.on_results(rt, docs or ())
-    return groups and filtered(rt, groups, filters, count)
+    return groups
+
+
+def _below_filters(sets: Sequence[Any]) -> tuple[list[Test], Sequence[Any]]:
+    """Return the last filters of `sets` from the inside out, and the sets to which they apply."""
+    tests: list[Test] = []
+    while type(sets[0]) is WhereSet and len(tests) < FILTERS_MAX and are_alike(sets):
+        tests.insert(0, Test([one.function for one in sets], sets[0].at))
+        sets = list(map(_source_of, sets))
+    return tests, sets
 
 
 def _goal_of(count: int, demand: Demand) -> Goal:
@@ -150,7 +167,7 @@ def _plan_of_filters(
         for one in role.constraints
         if type(one) is OneOf and not one.patterns and len(one.members) == 1
     }
-    if not numbers or not numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys():
+    if not parameters or not numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys():
         return None
     if not ranges <= {value.path for value in index.values[:1]}:
         return None
@@ -207,96 +224,134 @@ def _granted(rt: Runtime, plan: _Plan, base: Any, fields: Fields) -> _Plan:
     return replace(plan, lookups=lookups)
 
 
+def _ranges(sets: Sequence[Sequence[LookupRange]], sizes: list[int]) -> list[range | None]:
+    """Return the entries of each set, or None if it is unread or several lookups have entries."""
+    ends = [0, *accumulate(sizes)]
+    found: list[range | None] = []
+    for first, last in pairwise([0, *accumulate(map(len, sets))]):
+        own = sizes[first:last]
+        is_single = first < last <= len(sizes) and max(own) == sum(own)
+        found.append(range(ends[first], ends[last]) if is_single else None)
+    return found
+
+
 class _Reader:
     """The read of the lookups of `plan`, in the `order` of a sort if there is one."""
 
     def __init__(
-        self, rt: Runtime, binding: Binding, plan: _Plan, order: Sequence[Ordering], demand: Demand
+        self,
+        rt: Runtime,
+        binding: Binding,
+        plan: _Plan,
+        order: Sequence[Ordering],
+        *,
+        is_sorted_by_id: bool,
+        is_counted: bool,
     ) -> None:
         self._rt = rt
         self._binding = binding
         self._plan = plan
         self._order = order
-        self._demand = demand
-        self._is_backward = bool(order) and direction(plan.index.values, order) is True
+        self._is_sorted_by_id = is_sorted_by_id
+        self._entry_steps = COUNTED_ENTRY_STEPS if is_counted else INDEX_ROW_STEPS
+        self._is_backward = bool(
+            direction(plan.index.values, order) if order else binding.base.backward
+        )
         self._has_ties = bool(order) and (self._is_backward or len(order) < len(plan.index.values))
+        self._limit = 0  # The entries of each lookup that `_column` has at most.
+        self._column = Column([])
+        # For each set, the places of its first elements in `_column`, and whether more may follow.
+        self._found: list[tuple[Sequence[int], bool]] = [((), True)] * len(plan.lookups)
 
-    def read(self, count: int, *, is_sorted_by_id: bool, has_filters: bool) -> Groups | None:
-        """Return the first `count` documents of each set, before its filters."""
+    def window(self, start: int, end: int, is_open: Sequence[bool]) -> Groups:
+        """Return a `Window` of the documents of each set, before its filters."""
+        rt = self._rt
+        while self._limit <= ENTRIES_MAX and (not self._limit or rt.may_read_ahead):
+            sets = compress(zip(self._plan.lookups, self._found, strict=True), is_open)
+            if not any(one and has_more and len(places) < end for one, (places, has_more) in sets):
+                break
+            if self._limit:
+                read_ahead(rt, ENTRIES_MAX * sum(is_open), partial(self._read, end, is_open))
+            else:
+                self._read(end, is_open)
+        groups = [
+            places[start:end] if is_wanted and (len(places) >= end or not has_more) else None
+            for (places, has_more), is_wanted in zip(self._found, is_open, strict=True)
+        ]
+        places = list(chain.from_iterable(filter(None, groups)))
+        rt.reads += len(places)
+        if any(one is not None for one in groups):
+            self._report(groups)
+        return Groups(
+            self._column.take(places), [None if one is None else len(one) for one in groups]
+        )
+
+    def _read(self, count: int, is_open: Sequence[bool]) -> None:
+        """Read the open sets again, with at least `count` entries of each if that is possible."""
         rt = self._rt
         binding = self._binding
-        plan = self._plan
-        lookups = list(chain.from_iterable(filter(None, plan.lookups)))
-        is_whole = is_sorted_by_id or count > ENTRIES_MAX
-        limit = ENTRIES_MAX + 1 if is_whole else count + self._has_ties
-        if not lookups:
-            return None
+        index = self._plan.index
+        wanted = [
+            one if is_wanted and one else []
+            for one, is_wanted in zip(self._plan.lookups, is_open, strict=True)
+        ]
+        lookups = list(chain.from_iterable(wanted))
+        is_whole = self._is_sorted_by_id or count > ENTRIES_MAX
+        limit = min(max(count + self._has_ties, GROWTH * self._limit), ENTRIES_MAX + 1)
+        limit = ENTRIES_MAX + 1 if is_whole else limit
+        self._limit = ALL  # If this read fails, there is no other.
         terms = [one[0] for one in lookups]
         length = sum(map(length_hint, chain.from_iterable(terms)))
         rt.charge(LOOKUP_STEPS * len(lookups) + length // STEP_BYTES)
         found = rt.view.lookups(
-            plan.index, binding.base.coll, lookups, limit,
+            index, binding.base.coll, lookups, limit,
             reverse=self._is_backward, at=binding.at, is_whole=is_whole,
         )  # fmt: skip
         if found is None:
-            return None
+            return
         block, sizes = found
         block.read(len(block))
         rt.charge_bytes_read()
-        ranges = self._ranges(sizes, limit if is_whole else None)
         try:
-            groups = self._arranged(block, ranges, count, is_sorted_by_id=is_sorted_by_id)
+            self._found = self._arranged(block, _ranges(wanted, sizes), limit)
         except Unusual:
-            return None
-        places = list(chain.from_iterable(filter(None, groups)))
-        is_counted = self._demand is Demand.COUNT and not has_filters
+            return
         for size in sizes:  # One charge for all could exceed the overdraft of the event loop.
-            rt.charge(size * (COUNTED_ENTRY_STEPS if is_counted else INDEX_ROW_STEPS))
-        scan = IndexScan(rt, binding.reader, binding.base.coll, binding.at, plan.index, terms[0])
+            rt.charge(size * self._entry_steps)
+        scan = IndexScan(rt, binding.reader, binding.base.coll, binding.at, index, terms[0])
         scan.restrict_terms(terms)
-        rt.reads += len(places)
-        column = Scanned(
-            scan, block, places, binding.base.at, binding.reader, selected(terms, owners(sizes))
+        terms = selected(terms, owners(sizes))
+        self._column = Scanned(
+            scan, block, range(len(block)), binding.base.at, binding.reader, terms
         )
-        self._report(groups)
-        return Groups(column, [None if one is None else len(one) for one in groups])
-
-    def _ranges(self, sizes: list[int], overflow: int | None) -> list[range | None]:
-        """Return the entries of each set, or None if several lookups or too many entries exist."""
-        ends = [0, *accumulate(sizes)]
-        found: list[range | None] = []
-        last = 0
-        for lookups in self._plan.lookups:
-            first = last
-            last += len(lookups or ())
-            own = sizes[first:last]
-            is_read = lookups and last <= len(sizes) and overflow not in own
-            is_single = is_read and max(own) == sum(own)
-            found.append(range(ends[first], ends[last]) if is_single else None)
-        return found
+        self._limit = limit
 
     def _arranged(
-        self, block: EntryBlock, ranges: list[range | None], count: int, *, is_sorted_by_id: bool
-    ) -> list[Sequence[int] | None]:
-        """Return the places of the first `count` elements of each set. Raises `Unusual`."""
-        if not len(block) or not (self._order or is_sorted_by_id):
-            return [one and one[:count] for one in ranges]
-        ids = block.ids(range(len(block)))
-        if is_sorted_by_id:
-            return [one and sorted(one, key=ids.__getitem__)[:count] for one in ranges]
-        sort_keys = SortKeys(self._rt, self._order, is_written=False)
-        keys = sort_keys.tie_keys(block.values(range(len(block))), 0, by_code_unit=False)
-        found: list[Sequence[int] | None] = []
-        for one in ranges:
-            if not one or not self._has_ties:
-                found.append(one and one[:count])
-            elif len(one) > count and keys[one[-1]] == keys[one[count - 1]]:
-                found.append(None)  # Entries that have not been read may be tied with the last one.
-            else:
-                part = slice(one.start, one.stop)
-                places = sorted_ties(keys[part], ids[part], is_backward=False)
-                found.append(selected(one, places[:count]))
-        return found
+        self, block: EntryBlock, ranges: list[range | None], limit: int
+    ) -> list[tuple[Sequence[int], bool]]:
+        """Return the new value of `_found`. Raises `Unusual`."""
+        is_sorted = len(block) and (self._order or self._is_sorted_by_id)
+        ids = block.ids(range(len(block))) if is_sorted else []
+        keys = []
+        if ids and self._order:
+            sort_keys = SortKeys(self._rt, self._order, is_written=False)
+            keys = sort_keys.tie_keys(block.values(range(len(block))), 0, by_code_unit=False)
+
+        def arranged(one: range | None) -> tuple[Sequence[int], bool]:
+            has_more = one is None or len(one) == limit
+            if not one or (has_more and self._is_sorted_by_id):
+                return (), has_more
+            if self._is_sorted_by_id:
+                return sorted(one, key=ids.__getitem__, reverse=self._is_backward), False
+            if not self._has_ties:
+                return one, has_more
+            # Entries that have not been read may be tied with the last one.
+            part = slice(one.start, keys.index(keys[one[-1]], one.start) if has_more else one.stop)
+            return selected(one, sorted_ties(keys[part], ids[part], is_backward=False)) if keys[
+                part
+            ] else (), has_more
+
+        return list(map(arranged, ranges))
 
     def _report(self, groups: Sequence[Sequence[int] | None]) -> None:
         rt = self._rt

@@ -24,9 +24,9 @@ from faunadb.fql.executor.scans import IndexScan, is_stored_field
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, read_time
 from faunadb.fql.planner.constraints import member_key
-from faunadb.fql.runtime.authorization import current_read_grant, predicate_holds
+from faunadb.fql.runtime.authorization import is_granted, predicate_holds
 from faunadb.fql.runtime.documents import from_stored
-from faunadb.fql.runtime.interfaces import SharedPredicateWork
+from faunadb.fql.runtime.interfaces import Decide, SharedPredicateWork
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import READ, SERVER_ROLES, Doc, LambdaCode, Runtime, UserFunction
 from faunadb.fql.syntax import nodes
@@ -184,7 +184,7 @@ class PredicateCache(SharedPredicateWork):
         """Return whether a read predicate accepts `doc`, the `predicate_document` of `version`."""
         if doc.coll < USER_COLLECTION_MIN or rt.effect_limit < READ or rt.computing:
             return predicate_holds(rt, code, (doc,))
-        result = self._decide(rt, code, doc.coll, doc.at, version.data.get)
+        result = self.decide(rt, code, doc.coll, doc.at, version.data.get)
         if result is not None:
             return result
         entries = self._current(rt)
@@ -197,8 +197,8 @@ class PredicateCache(SharedPredicateWork):
                 self._size += 1
         return result
 
-    def allows_each(self, rt: Runtime, code: LambdaCode, documents: Documents) -> list[bool] | None:
-        """Return `allows` for current versions, or None unless a few decisions cover them all."""
+    def allows_each(self, rt: Runtime, documents: Documents, decide: Decide) -> list[bool] | None:
+        """Return the result of `decide` for each document, or None unless a few cover them all."""
         columns: dict[str, Any] = {}
 
         def value_of(place: int, name: str) -> Any:
@@ -206,7 +206,6 @@ class PredicateCache(SharedPredicateWork):
                 columns[name] = documents.stored(rt, name)
             return _UNKNOWN if columns[name] is None else columns[name][place]
 
-        decide = partial(self._decide, rt, code, documents.coll, None)
         if (first := decide(partial(value_of, 0))) is None or None in columns.values():
             return None
         if not columns:
@@ -219,7 +218,7 @@ class PredicateCache(SharedPredicateWork):
             return None
         return list(map(results.__getitem__, keys))
 
-    def _decide(
+    def decide(
         self,
         rt: Runtime,
         code: LambdaCode,
@@ -278,19 +277,15 @@ class PredicateCache(SharedPredicateWork):
 
         `used` collects the positions of the terms on which the results depend.
         """
+
+        def fields(code: LambdaCode) -> Callable[[str], Any] | None:
+            key = code, index.id, len(terms)
+            if (places := self._once(rt, key, self._places, rt, code, index, terms)) is None:
+                return None
+            return partial(_shared_value, places, (*terms, _UNEQUAL), used)
+
         reader = rt.context_for(source.author)
-        grant = current_read_grant(rt, reader, source.coll, read_time(rt, source.at))
-        if grant is None or rt.redefined or rt.effect_limit < READ or rt.computing:
-            return False
-        for code in grant.predicates:
-            places = self._once(
-                rt, (code, index.id, len(terms)), self._places, rt, code, index, terms
-            )
-            if places is not None:
-                value_of = partial(_shared_value, places, (*terms, _UNEQUAL), used)
-                if self._decide(rt, code, source.coll, None, value_of):
-                    return True
-        return False
+        return is_granted(rt, reader, source.coll, read_time(rt, source.at), fields)
 
     def _places(
         self, rt: Runtime, code: LambdaCode, index: IndexDefinition, terms: Sequence[Value]

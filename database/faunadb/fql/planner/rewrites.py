@@ -22,7 +22,6 @@ from faunadb.fql.executor.sets import (
     TakeSet,
     WhereSet,
     head,
-    iterate,
     read_time,
 )
 from faunadb.fql.planner.conditions import AllOf, AnyOf, Condition, condition_of
@@ -120,16 +119,18 @@ def has_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], 
     if (matches := _indexed_filter(rt, source, predicate)) is None:
         return scan()
     if rt.effect_limit == WRITE and not _only_compares(rt, predicate):
-        _report(rt, predicate, "`any` uses no index if its function could write, unlike `where`.")
+        if rt.hints is not None:
+            cause = "`any` uses no index if its function could write, unlike `where`."
+            rt.hints.on_any_scan(cause, predicate.code.site or rt.hints.site)
         return scan()
-    return _attempt(rt, lambda: next(iterate(rt, matches), None) is not None, scan)
+    return _attempt(rt, lambda: has_element(rt, matches), scan)
 
 
 def last_match(rt: Runtime, source: SetValue, predicate: Any, scan: Callable[[], Any]) -> Any:
     """Return the result of `lastWhere`. `scan` computes it without an index."""
     if (matches := _indexed_filter(rt, source, predicate)) is None:
         return scan()
-    return _attempt(rt, lambda: next(iterate(rt, _opposite(matches)), None), scan)
+    return _attempt(rt, lambda: first_of(rt, _opposite(matches)), scan)
 
 
 def _indexed_filter(rt: Runtime, source: SetValue, predicate: Any) -> WhereSet | None:
@@ -187,8 +188,3 @@ def _attempt(rt: Runtime, rewritten: Callable[[], T], written: Callable[[], T]) 
     except QueryError:
         del rt.log[logged:]
     return written()
-
-
-def _report(rt: Runtime, function: Lambda, cause: str) -> None:
-    if rt.hints is not None:
-        rt.hints.on_any_scan(cause, function.code.site or rt.hints.site)

@@ -133,6 +133,38 @@ def current_read_grant(rt: Runtime, reader: Context, coll: int, at: int | None) 
     return known or rt.run_as(reader, _collection_grant, rt, "read", coll)
 
 
+def is_granted(
+    rt: Runtime, reader: Context, coll: int, at: int | None, fields: Callable[[LambdaCode], Any]
+) -> bool:
+    """Return whether some fields prove that `reader` may read each version at `at` that has them.
+
+    `fields` returns the `value_of` for a predicate (`SharedPredicateWork.decide`), or None. At the
+    snapshot of a cursor, the proof needs both the present privileges and those of that time. There
+    is none for any other past time, or after a change of the schema, which may migrate fields.
+    """
+
+    def allows(runtime: Runtime) -> bool:
+        grant = _collection_grant(runtime, "read", coll)
+        cache = runtime.predicates
+        for code in grant.predicates:
+            value_of = fields(code)
+            if value_of and cache and cache.decide(runtime, code, coll, None, value_of):
+                return True
+        return grant.always
+
+    if rt.redefined or rt.effect_limit < READ or rt.computing:
+        return False
+    if coll < USER_COLLECTION_MIN or rt.past_snapshot is not None:
+        return False
+    if type(at) is ReadTime or at != rt.base_at:
+        return False
+    if rt.past is None:
+        return rt.run_as(reader, allows, rt)
+    if at is None or rt.past.runtime.schema is not rt.schema:
+        return False
+    return rt.run_as(reader, allows, rt) and rt.run_as(reader, _in_past, rt, allows)
+
+
 def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
     """Return whether `may_read` allows every version of a collection at `at`, with no predicate."""
     if not _collection_grant(rt, _read_action(rt, at), coll).always:

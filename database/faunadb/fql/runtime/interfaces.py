@@ -14,6 +14,7 @@ from faunadb.model.schema import Document, IndexDefinition
 from faunadb.model.values import Value
 
 T = TypeVar("T")
+Decide = Callable[[Callable[[str], Any]], bool | None]  # `decide`, given all but its `value_of`.
 
 
 class BatchBody(Protocol):
@@ -47,7 +48,16 @@ class SharedPredicateWork(Protocol):
 
     def allows(self, rt: Runtime, code: LambdaCode, doc: Doc, version: Document) -> bool: ...
 
-    def allows_each(self, rt: Runtime, code: LambdaCode, documents: Any) -> list[bool] | None: ...
+    def allows_each(self, rt: Runtime, documents: Any, decide: Decide) -> list[bool] | None: ...
+
+    def decide(
+        self,
+        rt: Runtime,
+        code: LambdaCode,
+        coll: int,
+        at: int | None,
+        value_of: Callable[[str], Any],
+    ) -> bool | None: ...
 
     def proves(
         self,

@@ -6,13 +6,14 @@ of `order`.
 Note: methods that search for an element use `structurally_equal`, which differs from `==`.
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import chain, compress
 from typing import Any
 
 from faunadb.fql.executor.aggregates import DistinctValues
 from faunadb.fql.executor.batches.calls import map_array
-from faunadb.fql.executor.sets import ArraySet
+from faunadb.fql.executor.sets import ArraySet, find
 from faunadb.fql.executor.sorting import ordered
 from faunadb.fql.runtime.budget import (
     COPIED_ELEMENTS_PER_STEP,
@@ -28,10 +29,12 @@ from faunadb.fql.runtime.registry import (
     getter,
     method,
 )
-from faunadb.fql.runtime.state import ELEMENTS_MAX, Runtime
+from faunadb.fql.runtime.state import ELEMENTS_MAX, Doc, Lambda, Runtime
 from faunadb.fql.stdlib.spare_copies import extended
 
 Items = list[Any]
+# The elements after which a search continues in batches, if its predicate reads data and if not.
+SEARCHED_BY_ROW = 3, 64
 HASHED_LENGTH_MIN = 32
 HASHED_ARRAYS_MAX = 8
 HASHING_STEPS = 4  # For each element. Hashing therefore pays after this many searches.
@@ -113,7 +116,27 @@ def any_(rt: Runtime, this: Items, predicate: Any) -> bool:
 
     [1, 2, 3].any(n => n > 2) // => true
     """
-    return any(predicate_result(call_value(rt, predicate, (item,))) for item in this)
+    return _index_with(rt, this, predicate, outcome=True) is not None
+
+
+def _index_with(rt: Runtime, items: Items, predicate: Any, *, outcome: bool) -> int | None:
+    """Return the index of the first element for which `predicate` has this `outcome`, or None."""
+    for index, item in enumerate(items):
+        if index in SEARCHED_BY_ROW and _suits_batches(rt, items, index, predicate):
+            found = find(rt, ArraySet(items[index:]), predicate, outcome=outcome)
+            return None if found is None else index + found[1] - 1
+        if predicate_result(call_value(rt, predicate, (item,))) is outcome:
+            return index
+    return None
+
+
+def _suits_batches(rt: Runtime, items: Items, index: int, predicate: Any) -> bool:
+    """Return whether a search should continue in batches from `index` on."""
+    if not rt.may_read_ahead or len(items) < 3 * index:
+        return False
+    if index == SEARCHED_BY_ROW[-1] or type(items[index]) is Doc or type(predicate) is not Lambda:
+        return True
+    return not rt.schema.names.keys().isdisjoint(predicate.code.columns.uses().names)
 
 
 @method("Array#", "every", "(predicate: (A => Boolean | Null)) => Boolean")
@@ -122,7 +145,7 @@ def every(rt: Runtime, this: Items, predicate: Any) -> bool:
 
     [1, 2, 3].every(n => n > 2) // => false
     """
-    return all(predicate_result(call_value(rt, predicate, (item,))) for item in this)
+    return _index_with(rt, this, predicate, outcome=False) is None
 
 
 def _part(rt: Runtime, items: Items, start: int, until: int) -> Items:
@@ -205,7 +228,7 @@ def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
 
     [1, 2, 3, 4].filter(n => n % 2 == 0) // => [2, 4]
     """
-    return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
+    return where(rt, this, predicate)
 
 
 @method("Array#", "where", "(predicate/pred: (A => Boolean | Null)) => Array<A>")
@@ -214,7 +237,7 @@ def where(rt: Runtime, this: Items, predicate: Any) -> Items:
 
     [5, 12, 20].where(n => n > 10) // => [12, 20]
     """
-    return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
+    return list(compress(this, map_array(rt, predicate, this, predicate_result)))
 
 
 @method("Array#", "first", "() => A | Null", partial=True)
@@ -259,18 +282,15 @@ def flatten(rt: Runtime, this: Items) -> Items:
 
     [[1, 2], [3]].flatten() // => [1, 2, 3]
     """
-    return _flatten(rt, this)
+    return list(chain.from_iterable([_copied_array(rt, item) for item in this]))
 
 
-def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
-    """Concatenate arrays, failing at the first non-array before the next one is produced."""
-    flat: Items = []
-    for item in arrays:
-        if type(item) is not list:
-            raise type_mismatch("Array<Any>", type_name(item))
-        rt.charge(1 + len(item) // COPIED_ELEMENTS_PER_STEP)
-        flat.extend(item)
-    return flat
+def _copied_array(rt: Runtime, value: Any) -> Items:
+    """Charge for copying `value` and return it, or raise `type_mismatch` unless it is an array."""
+    if type(value) is not list:
+        raise type_mismatch("Array<Any>", type_name(value))
+    rt.charge(1 + len(value) // COPIED_ELEMENTS_PER_STEP)
+    return value
 
 
 @method("Array#", "flatMap", "(mapper: (A => Array<B>)) => Array<B>")
@@ -279,7 +299,7 @@ def flat_map(rt: Runtime, this: Items, mapper: Any) -> Items:
 
     ["a b", "c"].flatMap(text => text.split(" ")) // => ["a", "b", "c"]
     """
-    return _flatten(rt, (call_value(rt, mapper, (item,)) for item in this))
+    return list(chain.from_iterable(map_array(rt, mapper, this, partial(_copied_array, rt))))
 
 
 @method("Array#", "fold", "(seed: B, reducer: (B, A) => B) => B")
@@ -370,10 +390,8 @@ def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = No
     [5, 12, 20].indexWhere(n => n > 10) // => 1
     """
     _check_index(start, this)
-    for index in range(start or 0, len(this)):
-        if predicate_result(call_value(rt, predicate, (this[index],))):
-            return index
-    return None
+    found = _index_with(rt, this[start:], predicate, outcome=True)
+    return None if found is None else (start or 0) + found
 
 
 @method(
@@ -390,10 +408,9 @@ def last_index_where(
     [5, 12, 20].lastIndexWhere(n => n > 10) // => 2
     """
     _check_index(end, this)
-    for index in range(len(this) - 1 if end is None else end, -1, -1):
-        if predicate_result(call_value(rt, predicate, (this[index],))):
-            return index
-    return None
+    backward = this[end::-1]
+    found = _index_with(rt, backward, predicate, outcome=True)
+    return None if found is None else len(backward) - 1 - found
 
 
 @method("Array#", "includes", "(element: A) => Boolean", partial=True)

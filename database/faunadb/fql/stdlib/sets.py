@@ -9,7 +9,6 @@ Note: a derived set inherits the page size of its source, except for the result 
 
 from dataclasses import replace
 from functools import partial
-from itertools import chain
 from typing import Any
 
 from faunadb.errors import QueryError
@@ -40,6 +39,7 @@ from faunadb.fql.executor.sets import (
     WhereSet,
     contains,
     count_of,
+    find,
     parts_of,
     read_all,
     reversed_set,
@@ -53,7 +53,7 @@ from faunadb.fql.planner.rewrites import (
     without_order,
 )
 from faunadb.fql.runtime.authorization import past_of
-from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
+from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import expected_argument, query_error
 from faunadb.fql.runtime.registry import method, register_instance
@@ -381,12 +381,9 @@ def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     """
 
     def scan() -> Any:
-        for item in reversed(read_all(rt, this)):
-            if set_predicate_holds(rt, predicate, item, rt.explicit_at):
-                return item
-            if rt.hints is not None:
-                rt.hints.on_rejection(predicate)
-        return None
+        backward = ArraySet(read_all(rt, this)[::-1])
+        element = where(rt, backward, predicate).first_element(rt)
+        return None if element is None else element[0]
 
     return last_match(rt, this, predicate, scan)
 
@@ -397,16 +394,25 @@ def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
     Book.all().any(.price > 10) // => true
     """
+    return has_match(rt, this, predicate, partial(_has_outcome, rt, this, predicate, outcome=True))
 
-    def scan() -> bool:
-        for item in chain.from_iterable(pages(rt, this, 256)):
-            if predicate_result(call_value(rt, predicate, (item,))):
-                return True
-            if rt.hints is not None:
-                rt.hints.on_rejection(predicate)
-        return False
 
-    return has_match(rt, this, predicate, scan)
+def _has_outcome(rt: Runtime, source: SetValue, predicate: Any, *, outcome: bool) -> bool:
+    """Return whether `predicate` has this `outcome` for an element.
+
+    A page of the set is read before the predicate sees it. That makes no difference if the query
+    cannot write, and the set calls no function that could fail.
+    """
+    if rt.may_read_ahead and not _calls_functions(rt, source):
+        return find(rt, source, predicate, outcome=outcome) is not None
+    parts = map(ArraySet, pages(rt, source, 256))
+    return any(find(rt, part, predicate, outcome=outcome) for part in parts)
+
+
+def _calls_functions(rt: Runtime, source: SetValue) -> bool:
+    if type(source) is WhereSet:
+        return type(rt.planner.filtered(rt, source)) is WhereSet
+    return bool(parts_of(source))
 
 
 @method("Set#", "every", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
@@ -415,11 +421,7 @@ def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
     Book.all().every(.price > 10) // => false
     """
-    return all(
-        predicate_result(call_value(rt, predicate, (item,)))
-        for items in pages(rt, this, 256)
-        for item in items
-    )
+    return not _has_outcome(rt, this, predicate, outcome=False)
 
 
 @method("Set#", "fold", "(seed: B, reducer: (B, A) => B) => B", effect=READ)

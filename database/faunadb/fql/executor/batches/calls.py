@@ -80,21 +80,30 @@ def _in_columns(
         rt.effect_limit, rt.at = saved
 
 
-def map_array(rt: Runtime, function: Any, items: list[Any]) -> list[Any]:
-    """Return the result of `call_value` for each item. A function that may write runs by row."""
+def map_array(rt: Runtime, function: Any, items: list[Any], check: Any = None) -> list[Any]:
+    """Return the result of `call_value` for each item. A function that may write runs by row.
+
+    `check` replaces each result, and may raise an error before the next call.
+    """
     is_long = len(items) >= control.BATCH_ROWS_MIN
     if is_long and (rt.effect_limit < WRITE or _cannot_write(rt, function)):
-        return control.batched(rt, _map_array, rt, function, items)
-    return [call_value(rt, function, (item,)) for item in items]
+        return control.batched(rt, _map_array, rt, function, items, check)
+    return _call_by_row(rt, function, items, check)
 
 
-def _map_array(rt: Runtime, function: Any, items: list[Any]) -> list[Any]:
+def _map_array(rt: Runtime, function: Any, items: list[Any], check: Any) -> list[Any]:
     found = _in_columns(rt, Repeated(function, len(items)), Column(items), rt.at, {})
     if found is not None:
-        return found.values()
+        return found.values() if check is None else list(map(check, found.values()))
     if rt.is_batched and rt.effect_limit == WRITE:
         raise NeedsRows  # The function may write now, so these calls must not be repeated.
-    return [call_value(rt, function, (item,)) for item in items]
+    return _call_by_row(rt, function, items, check)
+
+
+def _call_by_row(rt: Runtime, function: Any, items: list[Any], check: Any) -> list[Any]:
+    if check is None:
+        return [call_value(rt, function, (item,)) for item in items]
+    return [check(call_value(rt, function, (item,))) for item in items]
 
 
 def _cannot_write(rt: Runtime, function: Any) -> bool:

@@ -8,6 +8,7 @@ gives each readable `Doc` a scan, which records that decision (`executor/scans.p
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import compress, repeat
 from operator import add, attrgetter, not_
 from typing import Any
@@ -20,6 +21,7 @@ from faunadb.fql.executor.scans import CONVERTED, IndexScan, Scan, is_unrestrict
 from faunadb.fql.runtime.authorization import (
     as_predicate,
     current_read_grant,
+    is_granted,
     may_read,
 )
 from faunadb.fql.runtime.budget import READ_STEPS
@@ -276,7 +278,8 @@ def readable(rt: Runtime, documents: Documents, scan: Scan, memo: Memo) -> list[
     """Return the result of `may_read` for each of the `documents` that `scan` has found.
 
     The predicates run on columns if only the present privileges apply. A predicate that fails for
-    one row denies only that row, so the batch is then decided by row.
+    one row denies only that row, so the batch is then decided by row. On a later page, documents
+    with the same fields share one proof.
     """
     reader = scan.reader
     grant = current_read_grant(rt, reader, scan.coll, scan.at)
@@ -286,8 +289,15 @@ def readable(rt: Runtime, documents: Documents, scan: Scan, memo: Memo) -> list[
             found: list[bool] | None = within_memory(rt, memo, rt.run_as, reader, *decide)
             if found is not None:
                 return found
-    pairs = zip(documents.values(), documents.versions(rt), strict=True)
-    decisions = (may_read(rt, doc, version, scan.at) for doc, version in pairs)
+    proven = None
+    if grant is None and rt.predicates:
+
+        def decide(value_of: Any) -> bool:
+            return is_granted(rt, reader, scan.coll, scan.at, lambda _: value_of)
+
+        proven = control.by_row(rt, rt.predicates.allows_each, rt, documents, decide)
+    rows = zip(proven or repeat(0), documents.values(), documents.versions(rt), strict=False)
+    decisions = (bool(known) or may_read(rt, doc, version, scan.at) for known, doc, version in rows)
     return control.by_row(rt, rt.run_as, reader, list, decisions)
 
 
@@ -311,7 +321,8 @@ def _accepted_by(rt: Runtime, code: LambdaCode, documents: Documents, memo: Memo
     is_costly = not rt.schema.names.keys().isdisjoint(code.columns.uses().names)
     # An earlier predicate may have read the same documents at another time.
     if is_costly and rt.predicates and documents.serves(rt):
-        found = control.by_row(rt, rt.predicates.allows_each, rt, code, documents)
+        decide = partial(rt.predicates.decide, rt, code, documents.coll, None)
+        found = control.by_row(rt, rt.predicates.allows_each, rt, documents, decide)
         if found is not None:
             return found
     function = Repeated(Lambda(code, []), documents.size)

@@ -5,6 +5,8 @@ query that cannot write, it therefore reads ahead, and keeps the surplus for its
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
+from operator import not_
 from typing import Any
 
 from faunadb.fql.executor.batches import control
@@ -20,6 +22,11 @@ from faunadb.fql.runtime.state import Runtime
 # has been read since the filter began. The wasted work is thus proportional to the needed work.
 AHEAD_ROW_STEPS = 256
 _EMPTY = Batch(Column([]), [].__getitem__)
+
+
+def read_ahead(rt: Runtime, rows: int, read: Callable[[], control.T]) -> control.T:
+    """Return `read()`, which has a surplus, within the steps for that many `rows`."""
+    return control.with_surplus(rt, min(AHEAD_ROW_STEPS * rows, BATCH_STEPS_MAX), read)
 
 
 class Filter(Operator):
@@ -77,8 +84,7 @@ class Filter(Operator):
         count = min(expected, 2 * self.row_count, control.BATCH_ROWS, left)
         if count <= wanted or not rt.may_read_ahead:
             return self._read(rt, min(wanted, left))
-        steps = min(AHEAD_ROW_STEPS * (count + rt.reads - self._first_reads), BATCH_STEPS_MAX)
-        return control.with_surplus(rt, steps, self._read, rt, count)
+        return read_ahead(rt, count + rt.reads - self._first_reads, partial(self._read, rt, count))
 
     def _read(self, rt: Runtime, count: int) -> bool:
         """Read and test up to `count` rows. Return False at the end of the source."""
@@ -95,18 +101,24 @@ class Filter(Operator):
 
 
 class Where(Filter):
-    """The elements that the `function` of a set with the time `at` accepts."""
+    """The elements for which the `function` of a set with the time `at` has this `outcome`."""
 
-    __slots__ = ("_at", "_function")
+    __slots__ = ("_at", "_function", "_outcome")
 
-    def __init__(self, source: Operator, function: Any, at: int | None) -> None:
+    def __init__(
+        self, source: Operator, function: Any, at: int | None, *, outcome: bool = True
+    ) -> None:
         super().__init__(source)
         self._function = function
         self._at = at
+        self._outcome = outcome
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         predicate = Repeated(self._function, column.size)
-        return accepted(rt, predicate, column, self._at, self.memo, rows_min=control.BATCH_ROWS_MIN)
+        found = accepted(
+            rt, predicate, column, self._at, self.memo, rows_min=control.BATCH_ROWS_MIN
+        )
+        return found if self._outcome else list(map(not_, found))
 
     def on_read(self, rt: Runtime, rejected: int) -> None:
         if rt.hints is not None:

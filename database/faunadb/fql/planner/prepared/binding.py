@@ -221,9 +221,12 @@ def _split_filters(source: Any) -> tuple[Any, tuple[WhereSet, ...]]:
 def _statement(
     rt: Runtime, base: AllSet | IndexSet, filters: Sequence[WhereSet], goal: Goal
 ) -> _Statement:
-    conjunctions = [found for one in filters if (found := conjunction_of(one.function.code))]
-    if len(conjunctions) < len(filters) or base.coll not in rt.schema.collections:
+    conjunctions = [conjunction_of(one.function.code) for one in filters]
+    if (coll := rt.schema.collections.get(base.coll)) is None:
         return _Statement()
+    for path in chain.from_iterable([one.others for one in conjunctions]):
+        if goal is not None or path.parts in coll.indexed_paths or path.parts[-1:] in ((), ("id",)):
+            return _Statement()
     plan = plan_for(rt, base, tuple([one.shape for one in conjunctions]), goal)
     operands = []
     for parameter in () if plan is None else plan.parameters:

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Iterator
+from typing import Any
 
 import msgspec
 
@@ -12,7 +13,6 @@ from faunadb.fql.planner.conditions import (
     AnyOf,
     Comparison,
     Condition,
-    Guard,
     Relation,
     condition_of,
 )
@@ -27,31 +27,30 @@ _RELATIONS = *EQUALITIES, "above", "below"
 
 
 class Conjunction(msgspec.Struct, frozen=True):
-    """A filter. `comparisons` has the alternative comparisons of each part, by its position."""
+    """A filter. `comparisons` has the alternative comparisons of each part, by its position.
+
+    `others` are the paths in the parts whose plan depends on their values or on the data. That is
+    so for prefixes, IDs, arrays, nested fields and alternatives on several fields.
+    """
 
     shape: Shape
     comparisons: dict[int, list[Comparison]]
+    others: list[Path]
 
 
-def conjunction_of(code: LambdaCode) -> Conjunction | None:
-    """Return the parts of a filter, or None if its plan depends on its values or on the data.
-
-    That is so for prefixes, IDs, arrays, nested fields and alternatives on several fields. The
-    result is cached on `code`.
-    """
+def conjunction_of(code: LambdaCode) -> Conjunction:
+    """Return the parts of a filter. The result is cached on `code`."""
     if code.conjunction is None:
-        code.conjunction = (_separated(condition_of(code, is_role=False)),)
-    found: Conjunction | None = code.conjunction[0]
+        code.conjunction = _separated(condition_of(code, is_role=False))
+    found: Conjunction = code.conjunction
     return found
 
 
-def _separated(condition: Condition) -> Conjunction | None:
+def _separated(condition: Condition) -> Conjunction:
     shape: list[tuple[str, Relation] | None] = []
     comparisons = {}
+    others: list[Path] = []
     for position, part in enumerate(_parts(condition)):
-        if part is None or isinstance(part, Guard):
-            shape.append(None)
-            continue
         alternatives = part.parts if isinstance(part, AnyOf) else (part,)
         allowed = EQUALITIES if len(alternatives) > 1 else _RELATIONS
         found = [one for one in alternatives if type(one) is Comparison and one.relation in allowed]
@@ -60,13 +59,16 @@ def _separated(condition: Condition) -> Conjunction | None:
                 shape.append((name, found[0].relation if len(found) == 1 else "is in"))
                 comparisons[position] = found
             case _:
-                return None
-    return Conjunction(tuple(shape), comparisons)
+                shape.append(None)
+                others += [
+                    one.path for one in _parts(part, AllOf | AnyOf) if type(one) is Comparison
+                ]
+    return Conjunction(tuple(shape), comparisons, others)
 
 
-def _parts(condition: Condition) -> Iterator[Condition]:
-    if isinstance(condition, AllOf):
+def _parts(condition: Condition, kind: Any = AllOf) -> Iterator[Condition]:
+    if isinstance(condition, kind):
         for part in condition.parts:
-            yield from _parts(part)
+            yield from _parts(part, kind)
     else:
         yield condition

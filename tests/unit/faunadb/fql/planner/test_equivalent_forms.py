@@ -155,13 +155,7 @@ def search_in_array(rng: Random) -> list[Form]:
     return forms_of(early, whole, "Array.sequence(0, 90)", test, "{}")
 
 
-def later_page(rng: Random) -> list[Form]:
-    source, value = rng.choice([
-        *(("Patient.all()", f"{visits}.count()") for visits in VISITS),
-        *(("Patient.all()", f"{visits}.order(desc(.start)).first()?.room") for visits in VISITS),
-        ("Visit.byStart(Clinic(1))", "[p.start, p.patient.n, p.doctor.n]"),
-        ("Doctor.all().concat(Doctor.all())", "p.n"),
-    ])  # fmt: skip
+def pages_of(source: str, value: str) -> list[Form]:
     page = f".map(p => {value}).paginate({ROWS})"
     return [
         Form(f"{source}.drop({ROWS}){page}.data"),
@@ -169,9 +163,19 @@ def later_page(rng: Random) -> list[Form]:
     ]
 
 
+def later_page_with_subquery(rng: Random) -> list[Form]:
+    end = rng.choice(["count()", "order(desc(.start)).first()?.room", "any(.room == 3)"])
+    return [form for visits in VISITS for form in pages_of("Patient.all()", f"{visits}.{end}")]
+
+
+def later_page_with_references(rng: Random) -> list[Form]:
+    value = rng.choice(["p.patient.n", "[p.start, p.patient.n, p.doctor.n]"])
+    return pages_of("Visit.byStart(Clinic(1))", value)
+
+
 QUESTIONS = [
     match_in_collection, match_in_subquery, first_match_in_subquery, latest_in_subquery,
-    subquery_in_predicate, search_in_array, later_page,
+    subquery_in_predicate, search_in_array, later_page_with_subquery, later_page_with_references,
 ]  # fmt: skip
 
 
