@@ -3,6 +3,7 @@
 from mutation.model import Mutation
 
 AHEAD = "tests/unit/faunadb/fql/test_read_ahead.py"
+AUTHORIZATION = "fql/runtime/authorization.py"
 BATCHES = "tests/unit/faunadb/fql/test_batches.py"
 CONFLICTS = f"{BATCHES}::test_rows_beyond_a_limit_and_branches_not_taken_cause_no_conflict"
 CONTROL = "fql/executor/batches/control.py"
@@ -44,6 +45,34 @@ MUTATIONS = (
         old="        if fields.is_free:\n            return True\n",
         new="        if fields:\n            return True\n",
         test=f"{BATCHES}::test_hidden_document_is_null_in_a_batch",
+    ),
+    Mutation(
+        name="later page is proven by the earlier privileges alone",
+        file=AUTHORIZATION,
+        old="return rt.run_as(reader, allows, rt) and rt.run_as(reader, _in_past, rt, allows)",
+        new="return rt.run_as(reader, _in_past, rt, allows)",
+        test=f"{BATCHES}::test_revocation_takes_effect_on_a_later_page",
+    ),
+    Mutation(
+        name="later page is proven by the present privileges alone",
+        file=AUTHORIZATION,
+        old=" and rt.run_as(reader, _in_past, rt, allows)",
+        new="",
+        test=f"{BATCHES}::test_new_tenant_does_not_reveal_its_replaced_versions_on_a_later_page",
+    ),
+    Mutation(
+        name="later page proves an earlier privilege with migrated fields",
+        file=AUTHORIZATION,
+        old="if at is None or rt.past.runtime.schema is not rt.schema:",
+        new="if at is None:",
+        test=f"{BATCHES}::test_migration_does_not_prove_an_earlier_privilege_on_a_later_page",
+    ),
+    Mutation(
+        name="unfinished subqueries read a surplus in a query that may write",
+        file="fql/executor/subqueries.py",
+        old="if start and not rt.may_read_ahead:",
+        new="if False:",
+        test=CONFLICTS,
     ),
     Mutation(
         name="caller's lambda runs on columns with the role of a function",

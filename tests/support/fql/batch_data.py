@@ -23,6 +23,7 @@ Collection.create({name: "C", history_days: 5, indexes: {
   newest: {terms: [{field: "t"}], values: [{field: "n", order: "desc"}]},
   byOrgT: {terms: [{field: "org"}, {field: "t"}], values: [{field: "n"}, {field: "s"}]},
   byK: {terms: [{field: "k"}], values: [{field: "n"}, {field: "s"}]},
+  byOrgI: {terms: [{field: "org"}], values: [{field: "i"}]},
 }})
 Collection.create({name: "T", history_days: 5,
   computed_fields: {
@@ -137,7 +138,15 @@ def _fields(rng: random.Random, coll: str) -> dict[str, object]:
         return {"name": s, "org": org, "n": n, "boss": user}
     if coll == "C":
         k = rng.choice([rng.randrange(9)] * 9 + ["1.0"])
-        return {"t": ticket, "org": org, "n": n, "s": s, "k": k, "by": user}
+        return {
+            "t": ticket,
+            "org": org,
+            "n": n,
+            "s": s,
+            "k": k,
+            "by": user,
+            "i": 3 * n + len(s) % 3,
+        }
     return {
         "org": org, "n": n, "s": s, "i": rng.randrange(9), "kind": rng.randrange(3),
         "owner": user, "parent": rng.choice([ticket, ticket, "null"]), "f": rng.choice(NUMBERS),
@@ -202,6 +211,7 @@ _GRAMMAR = {
         "d.words.includes(d.s)", 'd.s.startsWith("a")', "d.owner.exists()", "<sub>.nonEmpty()",
         "<sub>.isEmpty()", "d.org == <org>", "d.owner == <user>", "d.i == 8", "d.f < d.i",
         "d.list.any(e => e == <int>)", "<user>?.org == d.org", "(<bool> && <bool> && <bool>)",
+        "d.list.every(e => 6 / e > d.n)", "d.refs.any(u => u!.n == d.n)", "<sub>.any(c => <test>)",
     ],
     "value": [
         "<int>", "<mixed>", "<bool>", "[<value>, <value>]", "({a: <value>, b: <value>})",
@@ -223,7 +233,8 @@ _GRAMMAR = {
     ],
     "test": [
         "c.n > <small>", "c.n != d.n", "c.org == <org>", "c.n == d.n", "c.by?.n != 1", "c.s < d.s",
-        "c.by!.n > 0", "c.n < <int>", "6 / c.n > 2",
+        "c.by!.n > 0", "c.n < <int>", "6 / c.n > 2", "c.by?.n == d.n", 'c.s.startsWith("a")',
+        "(c.n == 3 || c.by == d.owner)", "(if (c.n > 1) c.s)",
     ],
     "lookup": [
         "C.byT(d)", "C.where(.t == d)", "C.byK(d.i)", "C.newest(d)", "C.byOrgT(d.org, d)",
@@ -232,11 +243,12 @@ _GRAMMAR = {
         "C.byK(1)", "C.where(c => c.t == d && <test>)", "at (<time>) { C.byT(d) }",
         "C.where(.k == d.i && .n > d.kind)", "C.where(.t == d && .n <= <small>)",
         "C.byK(d.i).where(.n >= d.kind)", "C.where(c => c.k == d.i && c.n < d.f)",
+        "C.where(.t == d).reverse()", "C.where(c => c.i >= d.i && c.i < d.i + d.n)",
     ],
     "sub": [
         "<lookup>", "<lookup>", "<lookup>.where(c => <test>)", "<lookup>.order(<by>)",
         "<lookup>.where(c => <test>).order(<by>)", "<sub>.take(<limit>)",
-        "<lookup>.order(<by>).take(<limit>)",
+        "<lookup>.order(<by>).take(<limit>)", "<lookup>.order(<by>).where(c => <test>)",
     ],
     "limit": ["1", "2", "3", "0", "-1", "99"],
     "by": [".n", "desc(.n)", ".n, .s", "desc(.n), desc(.s)", ".s"],
@@ -248,7 +260,11 @@ _GRAMMAR = {
         "(<sub>.toArray() { id, k })", "<sub>.map(<of>).nonEmpty()", "<sub>.map(<of>).pageSize(2)",
         "C.firstWhere(.t == d)?.id", "<sub>.map(<of>).first()", "<sub>.max(.n)",
         "<sub>.map(<of>)", "({all: <sub>.pageSize(<page>), by: <user>})",
+        "<sub>.last()?.id", "<sub>.lastWhere(c => <test>)?.id", "<sub>.every(c => <test>)",
+        "<sub>.any(c => <test>)", "<sub>.map(.n).includes(d.n)", "<sub>.min(c => 6 / c.n)",
+        "<sub>.toArray().<search>(c => <test>)",
     ],
+    "search": ["any", "every", "where", "filter", "firstWhere", "lastWhere", "indexWhere"],
     "source": [
         "T.all()", "T.all()", "T.byOrg(<org>)", "T.all()", "T.all({from: 9, to: 30})",
         "T.all().reverse()", "T.byOrgN(<org>)", "T.byKind(1)", "T.byKind(2, {from: 1})",
@@ -281,6 +297,10 @@ _GRAMMAR = {
         "let all = <set>.toArray()\n<write>\nall.map(d => if (d.exists()) <value>)",
         "let p = <shown>.paginate(<size>)\n[p, if (p.after != null) Set.paginate(p.after!)]",
         "each(d => if (d.exists()) <value>)", "<set>.toArray().order(d => <int>).map(.id)",
+        "<set>.any(d => <bool>)", "<set>.every(d => <bool>)", "<set>.lastWhere(d => <bool>)?.id",
+        "<set>.toArray().<search>(d => <bool>)", "<set>.toArray().<search>(d => if (<bool>) d.x)",
+        "<set>.toArray().lastIndexWhere(d => <bool>)",
+        "<set>.toArray().flatMap(d => if (<bool>) [<value>] else d.list)",
     ],
     "any": [*["<query>"] * 7, "at (<time>) {\n<query>\n}", "<write>\n<query>"],
 }  # fmt: skip

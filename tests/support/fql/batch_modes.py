@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from faunadb.fql.executor import subqueries
-from faunadb.fql.executor.batches import control, filters
-from faunadb.fql.planner import groups
+from faunadb.fql.executor.batches import control, documents, filters
+from faunadb.fql.planner import groups, predicates
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.stdlib import arrays
 from faunadb.model.codec import QueryResponse
 from faunadb.store import row_blocks
 from faunadb.store.keyspace import blocks
@@ -24,6 +25,8 @@ _SIZES = (
     (control, "BATCH_ROWS_MIN", (1, 1, 3)),
     (filters, "AHEAD_ROW_STEPS", (0, 256, 256)),
     (subqueries, "SETS_MAX", (2, 64)),
+    (subqueries, "GROWTH", (2, 8)),
+    (arrays, "SEARCHED_BY_ROW", ((0, 1), (3, 64))),
     (groups, "ENTRIES_MAX", (2, 64)),
     (row_blocks, "DECODER_FROM_ROWS", (0, 5, 64)),
     (row_blocks, "NEARBY_IDS_MIN", (2, 24)),
@@ -42,6 +45,15 @@ def plain_evaluator() -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Runtime, "__post_init__", without_batches)
+        yield
+
+
+@contextmanager
+def without_proofs() -> Iterator[None]:
+    """Let the read predicates judge each document of the queries inside the block."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (documents, predicates):
+            patch.setattr(module, "is_granted", lambda *_: False)
         yield
 
 

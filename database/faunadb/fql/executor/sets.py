@@ -698,6 +698,12 @@ class OrderSet(SetValue):
     def elements(self, rt: Runtime, after: Any) -> Elements:
         yield from self._from(rt, rt.planner.sorted(rt, self, after), after, None)
 
+    def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
+        def read() -> tuple[Any, Any] | None:
+            return next(self._from(rt, rt.planner.sorted(rt, self, None), None, Wanted()), None)
+
+        return batched(rt, read) if rt.may_read_ahead else SetValue.first_element(self, rt)
+
     def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:
         planned = rt.planner.sorted(rt, self, after)
         found = planned and planned.operator(after, demand)

@@ -8,7 +8,7 @@ predicates of the arrays of a batch are applied in the same way.
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, compress
 from operator import attrgetter, not_
 from typing import Any, NamedTuple
 
@@ -117,31 +117,31 @@ class Test(NamedTuple):
 Window = Callable[[int, int, Sequence[bool]], Groups]
 
 
-def passing(rt: Runtime, window: Window, tests: Sequence[Test], count: int) -> Groups:
-    """Return the first `count` elements of each group that pass all `tests`.
+def passing(rt: Runtime, window: Window, size: int, tests: Sequence[Test], count: int) -> Groups:
+    """Return the first `count` elements that pass all `tests`, for each of `size` groups.
 
-    The groups that have too few continue together, in growing windows. That has a surplus, so a
-    query that may write leaves them unread.
+    The groups that have too few continue together, in growing windows. Those have a surplus, so a
+    query that may write leaves such groups unread.
     """
     first_reads = rt.reads
     start, end = 0, count
-    is_open = [True] * len(tests[0].predicates)
-    found: list[Any] = [[]] * len(is_open)
-    while any(is_open) and (not start or rt.may_read_ahead):
-        tested = window(start, end, is_open)
-        rows = tested.column.size + rt.reads - first_reads
-        read = partial(_passed, rt, tested, tests)
-        passed = read_ahead(rt, rows, read) if start else read()
+    is_open = [True] * size
+    found: list[Any] = [[]] * size
+    while any(is_open):
+        if start and not rt.may_read_ahead:
+            tested = passed = _groups_of([None] * size)
+        else:
+            tested = window(start, end, is_open)
+            read = partial(_passed, rt, tested, tests)
+            rows = tested.column.size + rt.reads - first_reads
+            passed = read_ahead(rt, rows, read) if start else read()
         if not start and (end not in tested.sizes or passed.sizes == tested.sizes):
             return passed
-        for number, more in enumerate(passed.lists()):
-            if is_open[number]:
-                found[number] = None if more is None else (found[number] + more)[:count]
-                is_open[number] = tested.sizes[number] == end - start and len(found[number]) < count
+        for number, more in compress(enumerate(passed.lists()), is_open):
+            found[number] = None if more is None else (found[number] + more)[:count]
+            is_open[number] = tested.sizes[number] == end - start and len(found[number]) < count
         start, end = end, GROWTH * end
-    return groups_of(
-        [None if is_short else one for one, is_short in zip(found, is_open, strict=True)]
-    )
+    return _groups_of(found)
 
 
 def _passed(rt: Runtime, groups: Groups, tests: Sequence[Test]) -> Groups:
@@ -154,7 +154,7 @@ def _passed(rt: Runtime, groups: Groups, tests: Sequence[Test]) -> Groups:
     return groups
 
 
-def groups_of(lists: Sequence[list[Any] | None]) -> Groups:
+def _groups_of(lists: Sequence[list[Any] | None]) -> Groups:
     """Return the elements of each list as a group. None is a set that has not been read."""
     sizes = [None if one is None else len(one) for one in lists]
     return Groups(Column(list(chain.from_iterable(filter(None, lists)))), sizes)
@@ -165,7 +165,7 @@ def _window_of_lists(
 ) -> Groups:
     lists = [one if is_wanted else None for one, is_wanted in zip(lists, is_open, strict=True)]
     rt.charge(len(lists) + sum([min(len(one), end) for one in lists if one]) // NODES_PER_STEP)
-    return groups_of([one and one[start:end] for one in lists])
+    return _groups_of([one and one[start:end] for one in lists])
 
 
 def _truncated(groups: Groups, sizes: list[int | None]) -> Groups:
@@ -240,7 +240,7 @@ def _grouped(
     for one, parts in zip(sets, zip(*columns, strict=True), strict=True):
         found = aggregate_groups(rt, one.key, one.aggregates, [parts]) if parts[0] else []
         results.append(parts[0] and (found[::-1] if one.backward else found)[:count])
-    return groups_of(results)
+    return _groups_of(results)
 
 
 def _read_for_report(rt: Runtime, sets: Sequence[Any], demand: Demand) -> Groups | None:
@@ -269,8 +269,9 @@ _SEARCHES: dict[str, tuple[bool, int, Callable[[list[Any]], Any]]] = {
 
 def _search(rt: Runtime, name: str, lists: Sequence[Any], predicates: Sequence[Any]) -> Any:
     outcome, count, result = _SEARCHES[name]
-    tests = [Test(predicates, rt.at, outcome)]
-    return _each_group(passing(rt, partial(_window_of_lists, rt, lists), tests, count), result)
+    window = partial(_window_of_lists, rt, lists)
+    groups = passing(rt, window, len(lists), [Test(predicates, rt.at, outcome)], count)
+    return _each_group(groups, result)
 
 
 def _each_group(groups: Groups | None, result: Callable[[list[Any]], Any]) -> list[Any] | None:

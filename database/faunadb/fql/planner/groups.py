@@ -8,7 +8,8 @@ that needs anything else, or has many entries, is left to be read by itself.
 Invariants: only lookups whose documents are all readable are made here.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate, chain, compress, pairwise, product
 from math import prod
@@ -100,22 +101,15 @@ def read_groups(
         plan = _plan_of_filters(index, binding, arguments, planner.role_formula(rt, fields))
     if plan is None or (order and direction(index.values, order) is None):
         return None
-    if order and type(base) is IndexSet and len(order) < len(index.values):
+    if type(base) is IndexSet and 0 < len(order) < len(index.values):
         return None  # Its ties are in the order of the other values, and not of the IDs.
     tests = late if plan.is_exact else filters + late
     is_sorted_by_id = type(base) is AllSet and not order and bool(index.values)
     if demand is Demand.COUNT and (count == ALL or not tests):
         is_sorted_by_id = False  # The order decides only which documents a filter can fail on.
-    is_counted = demand is Demand.COUNT and not tests
-    plan = _granted(rt, plan, base, fields)
-    reader = _Reader(
-        rt, binding, plan, order, is_sorted_by_id=is_sorted_by_id, is_counted=is_counted
-    )
-    groups = (
-        passing(rt, reader.window, tests, count)
-        if tests
-        else reader.window(0, count, [True] * len(sets))
-    )
+    steps = COUNTED_ENTRY_STEPS if demand is Demand.COUNT and not tests else INDEX_ROW_STEPS
+    reader = _Reader(rt, binding, _granted(rt, plan, base, fields), order, is_sorted_by_id, steps)
+    groups = passing(rt, reader.window, len(sets), tests, count)
     if rt.hints is not None and type(base) is IndexSet:
         for call, docs in zip(bases, groups.lists(), strict=True):
             call.on_results(rt, docs or ())
@@ -224,141 +218,117 @@ def _granted(rt: Runtime, plan: _Plan, base: Any, fields: Fields) -> _Plan:
     return replace(plan, lookups=lookups)
 
 
-def _ranges(sets: Sequence[Sequence[LookupRange]], sizes: list[int]) -> list[range | None]:
-    """Return the entries of each set, or None if it is unread or several lookups have entries."""
+def _ranges(sets: Sequence[Sequence[LookupRange]], sizes: list[int]) -> Iterator[range | None]:
+    """Yield the entries of each set, or None if it is unread or several lookups have entries."""
     ends = [0, *accumulate(sizes)]
-    found: list[range | None] = []
     for first, last in pairwise([0, *accumulate(map(len, sets))]):
         own = sizes[first:last]
         is_single = first < last <= len(sizes) and max(own) == sum(own)
-        found.append(range(ends[first], ends[last]) if is_single else None)
-    return found
+        yield range(ends[first], ends[last]) if is_single else None
 
 
+@dataclass
 class _Reader:
     """The read of the lookups of `plan`, in the `order` of a sort if there is one."""
 
-    def __init__(
-        self,
-        rt: Runtime,
-        binding: Binding,
-        plan: _Plan,
-        order: Sequence[Ordering],
-        *,
-        is_sorted_by_id: bool,
-        is_counted: bool,
-    ) -> None:
-        self._rt = rt
-        self._binding = binding
-        self._plan = plan
-        self._order = order
-        self._is_sorted_by_id = is_sorted_by_id
-        self._entry_steps = COUNTED_ENTRY_STEPS if is_counted else INDEX_ROW_STEPS
-        self._is_backward = bool(
-            direction(plan.index.values, order) if order else binding.base.backward
-        )
-        self._has_ties = bool(order) and (self._is_backward or len(order) < len(plan.index.values))
+    rt: Runtime
+    binding: Binding
+    plan: _Plan
+    order: Sequence[Ordering]
+    is_sorted_by_id: bool
+    entry_steps: int
+
+    def __post_init__(self) -> None:
+        values = self.plan.index.values
+        order = self.order
+        self._is_backward = bool(direction(values, order) if order else self.binding.base.backward)
+        self._has_ties = bool(order) and (self._is_backward or len(order) < len(values))
         self._limit = 0  # The entries of each lookup that `_column` has at most.
         self._column = Column([])
         # For each set, the places of its first elements in `_column`, and whether more may follow.
-        self._found: list[tuple[Sequence[int], bool]] = [((), True)] * len(plan.lookups)
+        self._found: list[tuple[Sequence[int], bool]] = [((), True)] * len(self.plan.lookups)
 
     def window(self, start: int, end: int, is_open: Sequence[bool]) -> Groups:
         """Return a `Window` of the documents of each set, before its filters."""
-        rt = self._rt
-        while self._limit <= ENTRIES_MAX and (not self._limit or rt.may_read_ahead):
-            sets = compress(zip(self._plan.lookups, self._found, strict=True), is_open)
-            if not any(one and has_more and len(places) < end for one, (places, has_more) in sets):
+        rt = self.rt
+        pairs = zip(self.plan.lookups, is_open, strict=True)
+        sets = [one if one and is_wanted else [] for one, is_wanted in pairs]
+        if not self._limit and any(sets):
+            self._read(sets, end)
+        while rt.may_read_ahead and self._limit <= ENTRIES_MAX:
+            if not any(more and len(places) < end for places, more in compress(self._found, sets)):
                 break
-            if self._limit:
-                read_ahead(rt, ENTRIES_MAX * sum(is_open), partial(self._read, end, is_open))
-            else:
-                self._read(end, is_open)
+            read_ahead(rt, ENTRIES_MAX * sum(is_open), partial(self._read, sets, end))
         groups = [
-            places[start:end] if is_wanted and (len(places) >= end or not has_more) else None
-            for (places, has_more), is_wanted in zip(self._found, is_open, strict=True)
+            places[start:end] if one and (len(places) >= end or not has_more) else None
+            for one, (places, has_more) in zip(sets, self._found, strict=True)
         ]
-        places = list(chain.from_iterable(filter(None, groups)))
-        rt.reads += len(places)
-        if any(one is not None for one in groups):
-            self._report(groups)
-        return Groups(
-            self._column.take(places), [None if one is None else len(one) for one in groups]
-        )
+        self._report(groups)
+        column = self._column.take(list(chain.from_iterable(filter(None, groups))))
+        rt.reads += column.size
+        return Groups(column, [None if one is None else len(one) for one in groups])
 
-    def _read(self, count: int, is_open: Sequence[bool]) -> None:
-        """Read the open sets again, with at least `count` entries of each if that is possible."""
-        rt = self._rt
-        binding = self._binding
-        index = self._plan.index
-        wanted = [
-            one if is_wanted and one else []
-            for one, is_wanted in zip(self._plan.lookups, is_open, strict=True)
-        ]
-        lookups = list(chain.from_iterable(wanted))
-        is_whole = self._is_sorted_by_id or count > ENTRIES_MAX
-        limit = min(max(count + self._has_ties, GROWTH * self._limit), ENTRIES_MAX + 1)
-        limit = ENTRIES_MAX + 1 if is_whole else limit
-        self._limit = ALL  # If this read fails, there is no other.
+    def _read(self, sets: list[list[LookupRange]], count: int) -> None:
+        """Read more entries of `sets` than before, and at least `count` if that is possible."""
+        rt = self.rt
+        index = self.plan.index
+        base, reader, at = self.binding.base, self.binding.reader, self.binding.at
+        lookups = list(chain.from_iterable(sets))
+        is_whole = self.is_sorted_by_id or count > ENTRIES_MAX
+        wanted = ALL if is_whole else max(count + self._has_ties, GROWTH * self._limit)
+        limit = min(wanted, ENTRIES_MAX + 1)
+        self._limit = ALL  # If this read fails, no other follows.
         terms = [one[0] for one in lookups]
         length = sum(map(length_hint, chain.from_iterable(terms)))
         rt.charge(LOOKUP_STEPS * len(lookups) + length // STEP_BYTES)
         found = rt.view.lookups(
-            index, binding.base.coll, lookups, limit,
-            reverse=self._is_backward, at=binding.at, is_whole=is_whole,
-        )  # fmt: skip
+            index, base.coll, lookups, limit, reverse=self._is_backward, at=at, is_whole=is_whole
+        )
         if found is None:
             return
         block, sizes = found
         block.read(len(block))
         rt.charge_bytes_read()
         try:
-            self._found = self._arranged(block, _ranges(wanted, sizes), limit)
+            self._found = list(self._arranged(block, _ranges(sets, sizes), limit))
         except Unusual:
             return
         for size in sizes:  # One charge for all could exceed the overdraft of the event loop.
-            rt.charge(size * self._entry_steps)
-        scan = IndexScan(rt, binding.reader, binding.base.coll, binding.at, index, terms[0])
+            rt.charge(size * self.entry_steps)
+        scan = IndexScan(rt, reader, base.coll, at, index, terms[0])
         scan.restrict_terms(terms)
         terms = selected(terms, owners(sizes))
-        self._column = Scanned(
-            scan, block, range(len(block)), binding.base.at, binding.reader, terms
-        )
+        self._column = Scanned(scan, block, range(len(block)), base.at, reader, terms)
         self._limit = limit
 
     def _arranged(
-        self, block: EntryBlock, ranges: list[range | None], limit: int
-    ) -> list[tuple[Sequence[int], bool]]:
-        """Return the new value of `_found`. Raises `Unusual`."""
-        is_sorted = len(block) and (self._order or self._is_sorted_by_id)
-        ids = block.ids(range(len(block))) if is_sorted else []
+        self, block: EntryBlock, ranges: Iterator[range | None], limit: int
+    ) -> Iterator[tuple[Sequence[int], bool]]:
+        """Yield the new items of `_found`. Raises `Unusual`."""
+        every = range(len(block))
+        ids = block.ids(every) if every and (self.order or self.is_sorted_by_id) else []
         keys = []
-        if ids and self._order:
-            sort_keys = SortKeys(self._rt, self._order, is_written=False)
-            keys = sort_keys.tie_keys(block.values(range(len(block))), 0, by_code_unit=False)
-
-        def arranged(one: range | None) -> tuple[Sequence[int], bool]:
+        if every and self.order:
+            sort_keys = SortKeys(self.rt, self.order, is_written=False)
+            keys = sort_keys.tie_keys(block.values(every), 0, by_code_unit=False)
+        for one in ranges:
             has_more = one is None or len(one) == limit
-            if not one or (has_more and self._is_sorted_by_id):
-                return (), has_more
-            if self._is_sorted_by_id:
-                return sorted(one, key=ids.__getitem__, reverse=self._is_backward), False
-            if not self._has_ties:
-                return one, has_more
-            # Entries that have not been read may be tied with the last one.
-            part = slice(one.start, keys.index(keys[one[-1]], one.start) if has_more else one.stop)
-            return selected(one, sorted_ties(keys[part], ids[part], is_backward=False)) if keys[
-                part
-            ] else (), has_more
-
-        return list(map(arranged, ranges))
+            places: Sequence[int] = one or ()
+            if self.is_sorted_by_id:
+                places = sorted(() if has_more else places, key=ids.__getitem__)
+                places = places[::-1] if self._is_backward else places
+            elif one and self._has_ties:
+                # Entries that have not been read may be tied with the last one.
+                end = keys.index(keys[one[-1]], one.start) if has_more else one.stop
+                part = slice(one.start, end)
+                ranks = sorted_ties(keys[part], ids[part], is_backward=False) if ids[part] else []
+                places = selected(one, ranks)
+            yield places, has_more
 
     def _report(self, groups: Sequence[Sequence[int] | None]) -> None:
-        rt = self._rt
-        report = "index", self._binding.base, self._plan.index
-        if rt.hints is None:
-            rt.report(*report)
-            return
-        for lookups, places in zip(self._plan.lookups, groups, strict=True):
+        report = "index", self.binding.base, self.plan.index
+        for lookups, places in zip(self.plan.lookups, groups, strict=True):
             for number in range(0 if places is None else len(lookups or ())):
-                list(rt.report(*report, iter(() if number else places or ())))
+                list(self.rt.report(*report, iter(() if number else places or ())))
+                if self.rt.hints is None:
+                    return

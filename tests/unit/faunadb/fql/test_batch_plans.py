@@ -12,7 +12,9 @@ REASONS = {
     "C.where(.t == d).order(desc(.n)).take(2).toArray()": [],
     "if (d.n < 0) log(d) else d.n": [],
     "log(d.n)": ["`log` has an effect"],
-    "C.byT(d).last()": [f"`last` {EACH}"],
+    "C.byT(d).last()": [],
+    "C.byT(d).every(.n < 0)": [],
+    "C.byT(d).fold(0, (sum, c) => sum + c.n)": [f"`fold` {EACH}"],
     "C.where(.s == d.id).count()": [f"`count` {EACH}"],
     "C.where(.s == d.id)": [f"the result {EACH}"],
 }

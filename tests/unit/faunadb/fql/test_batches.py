@@ -16,7 +16,7 @@ import pytest
 import faunadb
 from faunadb.fql.executor.batches import calls
 from faunadb.fql.planner import reading
-from faunadb.fql.runtime import state
+from faunadb.fql.runtime import authorization, state
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.node.query import metered_reader, sliced_reader
 from faunadb.node.query.metered_reader import MeteredReader
@@ -44,6 +44,7 @@ from support.fql.batch_modes import (
     may_write,
     plain_evaluator,
     random_sizes,
+    without_proofs,
 )
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import empty_store, evaluate, evaluate_on_loop, merged
@@ -51,6 +52,7 @@ from support.resources import leaves_nothing_behind
 from support.store.memory import MemoryKeyValue
 
 PRODUCT = Path(faunadb.__file__).parent
+AFTER = re.compile(rb',"after":"[^"]+"')
 CURSOR = re.compile(rb'"after":("[^"]+")')
 
 
@@ -105,6 +107,19 @@ def test_batches_match_the_plain_evaluator(seed: int) -> None:
     assert IS_SMALL or statuses[400]
 
 
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
+def test_subqueries_match_the_plain_evaluator(seed: int) -> None:
+    rng = random.Random(seed)
+    store, times = random_store(rng)
+
+    for _ in range(by_effort(25, 200)):
+        text = random_query(rng, times, shape="T.all().take(<size>).map(d => <report>).toArray()")
+        with random_sizes(rng):
+            assert_same_as_plain(
+                store, rng.choice([text, text, may_write(text)]), rng.choice(CALLERS)
+            )
+
+
 @pytest.mark.parametrize("seed", seeds(1, 2))
 def test_generated_queries_run_in_batches(seed: int) -> None:
     rng = random.Random(seed)
@@ -136,13 +151,18 @@ def test_later_pages_match_the_plain_evaluator_while_data_and_roles_change(seed:
         who = rng.choice(CALLERS)
         for _ in range(4):
             with random_sizes(rng):
-                cursors = CURSOR.findall(assert_same_as_plain(store, text, who)[0].data)
-            if not cursors:
+                found, _ = assert_same_as_plain(store, text, who)
+            with without_proofs():
+                expected, _ = evaluate(store, text, who)
+            if 200 == found.http_status == expected.http_status:  # Their last pages may differ.
+                assert AFTER.sub(b"", expected.data) == AFTER.sub(b"", found.data), (who, text)
+            if not (cursors := CURSOR.findall(found.data)):
                 break
             text = f"Set.paginate({cursors[-1].decode()})"
             pages += 1
             roles = json.dumps(rng.choice(batch_data.MEMBERS))
-            change = f"U({rng.choice([1, 8])})!.update({{roles: {roles}}})"
+            fields = rng.choice([f"roles: {roles}", f'org: "{rng.choice("ab")}"'])
+            change = f"U({rng.choice([1, 8])})!.update({{{fields}}})"
             commit(store, rng.choice([random_write(rng), change]))
 
     assert pages > 5
@@ -240,6 +260,13 @@ def tickets() -> EngineStore:
         ("T.all().map(d => d.absent?.concat(d.parent.name)).toArray()", "T(9)", "U(109)"),
         ("T.all().take(9).map(d => C.byT(d).first()!.n).toArray()", "C(90)", "C(91)"),
         ("T.all().take(9).map(d => C.byT(d).take(2).sum(.n)).toArray()", "C(91)", "C(92)"),
+        ("T.all().take(9).map(d => C.byT(d).firstWhere(.n == 1)!.n).toArray()", "C(91)", "C(92)"),
+        ("T.all().map(.parent).toArray().any(.n == 40)", "U(140)", "U(141)"),
+        (
+            "[1, 4, 7].map(n => [U(100 + n), U(101 + n), U(102 + n)].any(.n > n))",
+            "U(108)",
+            "U(109)",
+        ),
         ("T.all().map(d => if (d.n < 9) C.byT(d).count()).toArray()", "C(82)", "C(90)"),
     ],
 )
@@ -387,6 +414,76 @@ def test_hidden_document_is_null_in_a_batch(text: str) -> None:
     response = store.query(f"let ids = [1, 2, 3]\n{text}", "@doc/U/1", hints=False)
 
     assert [1, None, 3] == response["data"]
+
+
+LATER_PAGES = {
+    "call": 'C.byOrgT("b", T(n)).first()?.n',
+    "filter": 'C.where(.org == "b" && .t == T(n)).first()?.n',
+    "reference": "C(n)?.n",
+}
+
+
+def second_page(
+    value: str, org: str, change: str, store: EngineStore | None = None
+) -> list[int | None]:
+    """Return 9 values of comments of "b", for a user of `org` who gets a cursor before `change`."""
+    store = store or batch_data.empty_store()
+    store.data(f"""U(1)!.update({{org: "{org}"}})
+    Set.sequence(0, 10).forEach(n => C.create({{id: n, t: T(n), n: 7, org: "b", next: "a"}}))
+    Set.sequence(0, 10).forEach(n => T.create({{id: n, org: "b"}}))""")
+    text = f"Set.sequence(0, 10).map(n => {value}).paginate(1).after"
+    cursor = store.data(text, "@doc/U/1")
+    store.data("C.all().forEach(.update({n: 8}))")
+    store.data(f"{change}\nnull")
+    found: list[int | None] = store.data("Set.paginate(c, 9).data", "@doc/U/1", c=cursor)
+    return found
+
+
+@pytest.mark.parametrize("form", LATER_PAGES)
+def test_later_page_reads_its_snapshot_without_a_decision_for_each_document(
+    form: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    decided = []
+    was_readable = authorization._was_readable
+
+    def recorded(rt: state.Runtime, doc: state.Doc, *args: Any) -> bool:
+        decided.append(rt.schema.collections[doc.coll].name)
+        return was_readable(rt, doc, *args)
+
+    monkeypatch.setattr(authorization, "_was_readable", recorded)
+
+    assert [7] * 9 == second_page(LATER_PAGES[form], "b", "null")
+    assert "C" not in decided
+
+
+@pytest.mark.parametrize("form", LATER_PAGES)
+@pytest.mark.parametrize(
+    "change",
+    [
+        'U(1)!.update({org: "a"})',
+        'U(1)!.update({roles: ["owner"]})',
+        """Role.byName("tenant")!.update({privileges: [{resource: "T", actions: {read: true}},
+          {resource: "C", actions: {read: "d => false"}}]})""",
+    ],
+    ids=["tenant", "membership", "predicate"],
+)
+def test_revocation_takes_effect_on_a_later_page(form: str, change: str) -> None:
+    assert [None] * 9 == second_page(LATER_PAGES[form], "b", change)
+
+
+@pytest.mark.parametrize("form", LATER_PAGES)
+def test_new_tenant_does_not_reveal_its_replaced_versions_on_a_later_page(form: str) -> None:
+    assert [None] * 9 == second_page(LATER_PAGES[form], "a", 'U(1)!.update({org: "b"})')
+
+
+def test_migration_does_not_prove_an_earlier_privilege_on_a_later_page() -> None:
+    store = batch_data.empty_store()
+    store.data("""C.definition.update({indexes: {byOrgT: null, byOrgI: null}, wildcard: "Any",
+      fields: {org: {signature: "Any"}, next: {signature: "Any"}}}).name""")
+    change = """C.definition.update({fields: {next: null}, migrations: [
+      {drop: {field: ".org"}}, {move: {field: ".next", to: ".org"}}]})"""
+
+    assert [None] * 9 == second_page(LATER_PAGES["reference"], "a", change, store)
 
 
 @pytest.fixture(scope="module")

@@ -255,6 +255,8 @@ class Scenario:
             f"Set.paginate({cursor}!)", f"more({cursor}!)", f"moreText({cursor}!)",
             f"invoke(Set.paginate, {cursor}!)", "refuse(v)", "[A.create({ n: 1 })?.n, v]",
             "v.sum(.n)", "v.max(.n)", "v.any(.n == 1)", "[plan(), v.min(.text)]",
+            "v.every(.text != null)", "v.lastWhere(.n == 1)", "v.toArray().where(.n == 1)",
+            "[1, 2, 3].map(n => [v.take(9).any(.n == n), v.where(.n == n).last()])",
         ))  # fmt: skip
 
     def query(self) -> str:

@@ -42,8 +42,14 @@ Set.sequence(0, 300).forEach(n => Patient.create({ id: n, clinic: clinic, n: n }
 Set.sequence(0, 360).forEach(n => Visit.create({
   id: n, clinic: clinic, patient: Patient(n % 60), doctor: Doctor(n % 29), start: 10 * n,
   room: n % 7, status: if (n < 180) "done" else "booked" }))
+Set.sequence(0, 480).forEach(n => Visit.create({
+  id: 1000 + n, clinic: clinic, patient: Patient(200 + n % 6), doctor: Doctor(0), start: 9000 + n,
+  room: n % 7, status: if (n < 180) "done" else "booked" }))
 Token.create({ document: Staff.create({ clinic: clinic }) }).secret"""
 ROWS = 30
+PATIENTS = f"Patient.all().take({ROWS})"  # Each has 6 visits.
+REGULARS = "Patient.all({ from: 200 }).take(6)"  # Each has 80 visits.
+MAY_WRITE = "if (false) Clinic.create({})\n"
 RATIO_MAX = 2
 EARLY_END_RATIO_MAX = 1.5  # Of a form that can end early, to one that reads everything.
 
@@ -59,11 +65,19 @@ class Form(NamedTuple):
     is_later_page: bool = False
 
 
-# The forms that may cost more. Each key is a row of the manual's table, which has the remedy.
+# The forms that may cost more, with their callers. Each key begins a row of the manual's table.
 EXCEPTIONS: dict[str, Callable[[Form, str], bool]] = {
     "A server key omits the tenant field": lambda form, who: (
         who == "server" and "Visit.where" in form.text
     ),
+    "A token examines a whole collection": lambda form, who: (
+        who == "token" and "Patient.all()" in form.text and "p =>" not in form.text
+    ),
+    "An array holds many documents": lambda form, _: (
+        "Patient.all().toArray()" in form.text or "Patient.all().lastWhere" in form.text
+    ),
+    "A subquery has more than 64 entries": lambda form, _: REGULARS in form.text,
+    "A query that may write": lambda form, _: MAY_WRITE in form.text,
 }
 # S is a set and P a predicate. N is its negation, and B is the body of a function like it.
 HAS_MATCH = [
@@ -82,29 +96,33 @@ VISITS = ["Visit.where(.patient == p)", "Visit.byPatient(p.clinic, p)"]
 
 
 def forms_of(early: list[str], whole: list[str], source: str, test: str, row: str) -> list[Form]:
-    """Fill in the templates. `test` is a condition on `v`, and `row` has `{}` for each result."""
+    """Fill in the templates. `test` is a condition on `v`, and `row` has `#` for the result."""
     parts = {"S": source, "P": f"v => {test}", "N": f"v => !({test})"}
     return [
-        Form(row.format(template.format(**parts)), template in whole) for template in early + whole
+        Form(row.replace("#", template.format(**parts)), template in whole)
+        for template in early + whole
     ]
 
 
-def for_each_patient(early: list[str], whole: list[str], rng: Random) -> list[Form]:
+def for_each_patient(
+    early: list[str], whole: list[str], rng: Random, patients: str = PATIENTS
+) -> list[Form]:
     test = rng.choice(VISIT_TESTS)
-    row = f"Patient.all().take({ROWS}).map(p => {{}}).toArray()"
-    return [form for source in VISITS for form in forms_of(early, whole, source, test, row)]
+    row = f"{patients}.map(p => #).toArray()"
+    forms = [form for source in VISITS for form in forms_of(early, whole, source, test, row)]
+    return [*forms, Form(MAY_WRITE + forms[-len(whole) - 1].text)]
 
 
 def match_in_collection(rng: Random) -> list[Form]:
     test = rng.choice(["v.n < 0", "v.n == 250", "v.n * 2 > 400"])
-    return forms_of(HAS_MATCH, HAS_MATCH_IN_WHOLE, "Patient.all()", test, "{}")
+    return forms_of(HAS_MATCH, HAS_MATCH_IN_WHOLE, "Patient.all()", test, "#")
 
 
 def match_in_subquery(rng: Random) -> list[Form]:
     return for_each_patient(HAS_MATCH, HAS_MATCH_IN_WHOLE, rng)
 
 
-def first_match_in_subquery(rng: Random) -> list[Form]:
+def first_match_in_subquery(rng: Random, patients: str = PATIENTS) -> list[Form]:
     order, opposite = rng.sample([".start", "desc(.start)"], 2)
     early = [
         f"{{S}}.where({{P}}).order({order}).first()?.id",
@@ -117,7 +135,18 @@ def first_match_in_subquery(rng: Random) -> list[Form]:
         f"{{S}}.where({{P}}).order({order}).toArray().first()?.id",
         f"{{S}}.order({order}).toArray().firstWhere({{P}})?.id",
     ]
-    return for_each_patient(early, whole, rng)
+    return for_each_patient(early, whole, rng, patients)
+
+
+def first_match_in_long_subquery(rng: Random) -> list[Form]:
+    return first_match_in_subquery(rng, REGULARS)
+
+
+def first_match_in_collection(rng: Random) -> list[Form]:
+    test = rng.choice(["v.room > 6", "v.room == 3 && v.start > 9400"])
+    early = ["{S}.order(.start).firstWhere({P})?.id", "{S}.where({P}).order(.start).first()?.id"]
+    whole = ["{S}.where({P}).order(.start).toArray().first()?.id"]
+    return forms_of(early, whole, "Visit.byStart(Clinic(1))", test, "#")
 
 
 def latest_in_subquery(rng: Random) -> list[Form]:
@@ -152,7 +181,7 @@ def search_in_array(rng: Random) -> list[Form]:
         "{S}.reverse().lastIndexWhere({P}) != null", "{S}.toSet().where({P}).nonEmpty()",
     ]  # fmt: skip
     whole = ["{S}.firstWhere({P}) != null", "{S}.map({P}).includes(true)"]
-    return forms_of(early, whole, "Array.sequence(0, 90)", test, "{}")
+    return forms_of(early, whole, "Array.sequence(0, 90)", test, "#")
 
 
 def pages_of(source: str, value: str) -> list[Form]:
@@ -174,8 +203,9 @@ def later_page_with_references(rng: Random) -> list[Form]:
 
 
 QUESTIONS = [
-    match_in_collection, match_in_subquery, first_match_in_subquery, latest_in_subquery,
-    subquery_in_predicate, search_in_array, later_page_with_subquery, later_page_with_references,
+    match_in_collection, match_in_subquery, first_match_in_collection, first_match_in_subquery,
+    first_match_in_long_subquery, latest_in_subquery, subquery_in_predicate, search_in_array,
+    later_page_with_subquery, later_page_with_references,
 ]  # fmt: skip
 
 

@@ -250,10 +250,12 @@ class Scenario:
         reads += [f".max({field})", f".map({field}).min()", f".map({field}).order().toArray()"]
         late = f"d => {self.indexed_condition()}"
         reads += [f".any({late})", f".lastWhere({late})?.id", f".where({late}).map(.id).toArray()"]
+        reads += [f".every({late})", f".toArray().where({late}).map(.id)"]
         update = "d => d.update({ a: v, b: box.v, visits: (d.visits ?? 0) + 1 })"
         read, test = rng.choice(reads), f"d => {self.condition('.a', is_term=True)}"
         forms = [source + read] * 6 + [
             f"{past} {{ {source}{read} }}",
+            f"[v, box.v, v, {self.value()}].map(v => {source}{read})",
             f"let s = {past} {{ {source} }}\ns.where({test}){read}",
             f"let s = {source}\nlet t = {past} {{ s.where({test}) }}\nt{read}",
             f"{self.writes(3)}\n{source}{read}",
