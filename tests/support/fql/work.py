@@ -1,17 +1,15 @@
 """Measurement of the work that a query really does, whatever its statistics show to its caller."""
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from faunadb.fql import evaluate
-from faunadb.model.codec import QueryResponse
 from faunadb.store.row_blocks import DocumentBlock, DocumentLookup, EntryBlock
 from faunadb.store.rows import IndexRows
 from faunadb.store.writes.buffer import Buffer
 from support.fql.engine_store import EngineStore
-from support.fql.scan_data import evaluate as evaluate_in_worker
 
 
 class Work(NamedTuple):
@@ -73,8 +71,8 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
     return Work(steps, documents, keys[0], plan, response)
 
 
-def count_calls(store: EngineStore, text: str, who: str) -> tuple[int, QueryResponse]:
-    """Return the calls of Python and C functions for a compiled query, and its response.
+def count_calls(run: Callable[[], Any]) -> int:
+    """Return the calls of Python and C functions that `run` makes.
 
     Unlike steps and keys, they include planning, authorization and the overhead of each batch.
     """
@@ -84,10 +82,9 @@ def count_calls(store: EngineStore, text: str, who: str) -> tuple[int, QueryResp
         nonlocal count
         count += event in ("call", "c_call")
 
-    evaluate_in_worker(store, text, who)
     sys.setprofile(on_event)
     try:
-        response, _ = evaluate_in_worker(store, text, who)
+        run()
     finally:
         sys.setprofile(None)
-    return count, response
+    return count

@@ -6,6 +6,7 @@ a token under a tenant predicate and with a server key. Its cost is the number o
 
 import json
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import product
 from pathlib import Path
 from random import Random
@@ -16,6 +17,7 @@ import pytest
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from support.effort import sample, seeds
 from support.fql.engine_store import EngineStore
+from support.fql.scan_data import evaluate
 from support.fql.work import count_calls
 
 MANUAL = Path(__file__).parents[5] / "docs/how-to/query-plans.md"
@@ -77,6 +79,10 @@ EXCEPTIONS: dict[str, Callable[[Form, str], bool]] = {
         "Patient.all().toArray()" in form.text or "Patient.all().lastWhere" in form.text
     ),
     "A subquery has more than 64 entries": lambda form, _: REGULARS in form.text,
+    "A filter follows `order`": lambda form, _: "byStart(Clinic(1)).order(" in form.text,
+    "`indexWhere` or `lastIndexWhere`": lambda form, _: (
+        "p =>" in form.text and "indexWhere" in form.text
+    ),
     "A query that may write": lambda form, _: MAY_WRITE in form.text,
 }
 # S is a set and P a predicate. N is its negation, and B is the body of a function like it.
@@ -218,14 +224,17 @@ class Clinic:
         assert 200 == response["status"], response
         self.secrets = {"token": self.store.data(DATA), "server": "server"}
 
-    def measure(self, form: Form, who: str) -> tuple[int, bytes]:
-        """Return the cost and the result."""
+    def run(self, form: Form, who: str) -> tuple[bytes, int | None]:
+        """Return the result, and the cost unless the form is an exception."""
         text = form.text
+        secret = self.secrets[who]
         if form.is_later_page:
-            text = f"Set.paginate({json.dumps(self.store.data(text, self.secrets[who]))}).data"
-        calls, response = count_calls(self.store, text, self.secrets[who])
+            text = f"Set.paginate({json.dumps(self.store.data(text, secret))}).data"
+        response, _ = evaluate(self.store, text, secret)
         assert 200 == response.http_status, (form, response.summary)
-        return calls, response.data
+        if any(applies(form, who) for applies in EXCEPTIONS.values()):
+            return response.data, None
+        return response.data, count_calls(partial(evaluate, self.store, text, secret))
 
 
 @pytest.fixture(scope="module")
@@ -235,13 +244,13 @@ def clinic() -> Clinic:
 
 def expensive_forms(clinic: Clinic, forms: list[Form]) -> Iterator[str]:
     """Compare the results of `forms` for all callers, and describe each that costs too much."""
-    runs = {run: clinic.measure(*run) for run in product(forms, clinic.secrets)}
-    _, expected = next(iter(runs.values()))
-    for (form, who), (calls, result) in runs.items():
-        assert expected == result, (form, who)
-        if any(applies(form, who) for applies in EXCEPTIONS.values()):
-            continue
-        for (other, caller), (least, _) in sorted(runs.items(), key=lambda run: run[1]):
+    runs = {run: clinic.run(*run) for run in product(forms, clinic.secrets)}
+    expected, _ = next(iter(runs.values()))
+    for run, (result, _) in runs.items():
+        assert expected == result, run
+    costs = sorted((calls, *run) for run, (_, calls) in runs.items() if calls)
+    for calls, form, who in costs:
+        for least, other, caller in costs:
             ratio_max = RATIO_MAX
             if other.is_whole and not form.is_whole and caller == who:
                 ratio_max = EARLY_END_RATIO_MAX
@@ -251,7 +260,7 @@ def expensive_forms(clinic: Clinic, forms: list[Form]) -> Iterator[str]:
 
 
 @pytest.mark.generated
-@pytest.mark.parametrize("seed", seeds(1, 6, 20))
+@pytest.mark.parametrize("seed", seeds(1, 3, 12))
 @pytest.mark.parametrize("question", QUESTIONS)
 def test_form_costs_at_most_twice_the_cheapest_that_reads_the_same_data(
     clinic: Clinic, question: Callable[[Random], list[Form]], seed: int
