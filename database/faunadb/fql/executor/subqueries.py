@@ -267,11 +267,11 @@ _SEARCHES: dict[str, tuple[bool, int, Callable[[list[Any]], Any]]] = {
 }
 
 
-def _search(rt: Runtime, name: str, lists: Sequence[Any], predicates: Sequence[Any]) -> Any:
+def _search(rt: Runtime, name: str, lists: Sequence[Any], predicates: Sequence[Any]) -> list[Any]:
     outcome, count, result = _SEARCHES[name]
     window = partial(_window_of_lists, rt, lists)
     groups = passing(rt, window, len(lists), [Test(predicates, rt.at, outcome)], count)
-    return _each_group(groups, result)
+    return _each_group(groups, result) or []
 
 
 def _each_group(groups: Groups | None, result: Callable[[list[Any]], Any]) -> list[Any] | None:

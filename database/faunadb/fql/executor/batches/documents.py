@@ -292,10 +292,10 @@ def readable(rt: Runtime, documents: Documents, scan: Scan, memo: Memo) -> list[
     proven = None
     if grant is None and rt.predicates:
 
-        def decide(value_of: Any) -> bool:
+        def proves(value_of: Any) -> bool:
             return is_granted(rt, reader, scan.coll, scan.at, lambda _: value_of)
 
-        proven = control.by_row(rt, rt.predicates.allows_each, rt, documents, decide)
+        proven = control.by_row(rt, rt.predicates.allows_each, rt, documents, proves)
     rows = zip(proven or repeat(0), documents.values(), documents.versions(rt), strict=False)
     decisions = (bool(known) or may_read(rt, doc, version, scan.at) for known, doc, version in rows)
     return control.by_row(rt, rt.run_as, reader, list, decisions)

@@ -52,7 +52,7 @@ ROWS = 30
 PATIENTS = f"Patient.all().take({ROWS})"  # Each has 6 visits.
 REGULARS = "Patient.all({ from: 200 }).take(6)"  # Each has 80 visits.
 MAY_WRITE = "if (false) Clinic.create({})\n"
-RATIO_MAX = 2
+RATIO_MAX = 2.0
 EARLY_END_RATIO_MAX = 1.5  # Of a form that can end early, to one that reads everything.
 
 
