@@ -72,7 +72,7 @@ MUTATIONS = (
         file="fql/executor/subqueries.py",
         old="if start and not rt.may_read_ahead:",
         new="if False:",
-        test=CONFLICTS,
+        test=f"{BATCHES}::test_unfinished_subqueries_test_no_surplus_in_a_query_that_may_write",
     ),
     Mutation(
         name="caller's lambda runs on columns with the role of a function",

@@ -22,6 +22,7 @@ Collection.create({name: "C", history_days: 5, indexes: {
   byT: {terms: [{field: "t"}]},
   newest: {terms: [{field: "t"}], values: [{field: "n", order: "desc"}]},
   byOrgT: {terms: [{field: "org"}, {field: "t"}], values: [{field: "n"}, {field: "s"}]},
+  byOrgBy: {terms: [{field: "org"}, {field: "by"}], values: [{field: "n"}]},
   byK: {terms: [{field: "k"}], values: [{field: "n"}, {field: "s"}]},
   byOrgI: {terms: [{field: "org"}], values: [{field: "i"}]},
 }})
@@ -244,6 +245,7 @@ _GRAMMAR = {
         "C.where(.k == d.i && .n > d.kind)", "C.where(.t == d && .n <= <small>)",
         "C.byK(d.i).where(.n >= d.kind)", "C.where(c => c.k == d.i && c.n < d.f)",
         "C.where(.t == d).reverse()", "C.where(c => c.i >= d.i && c.i < d.i + d.n)",
+        "C.where(.by == d.owner)", "C.where(.by == d.owner && .n > d.kind)",
     ],
     "sub": [
         "<lookup>", "<lookup>", "<lookup>.where(c => <test>)", "<lookup>.order(<by>)",

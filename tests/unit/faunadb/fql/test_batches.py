@@ -48,6 +48,7 @@ from support.fql.batch_modes import (
 )
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.scan_data import empty_store, evaluate, evaluate_on_loop, merged
+from support.fql.skip_scans import counted_skip_scans
 from support.resources import leaves_nothing_behind
 from support.store.memory import MemoryKeyValue
 
@@ -118,6 +119,26 @@ def test_subqueries_match_the_plain_evaluator(seed: int) -> None:
             assert_same_as_plain(
                 store, rng.choice([text, text, may_write(text)]), rng.choice(CALLERS)
             )
+
+
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
+def test_skip_scans_in_batches_match_the_plain_evaluator(seed: int) -> None:
+    rng = random.Random(seed)
+    store, times = random_store(rng)
+    subquery = "C.where(.by == d.owner)"
+    rests = ["", ".where(c => <test>)", ".order(<by>)", ".order(<by>).take(<limit>)"]
+    ends = [".map(<of>).toArray()", ".first()?.id", ".count()", ".nonEmpty()", ".sum(.n)"]
+
+    with counted_skip_scans() as counts:
+        for _ in range(by_effort(6, 40)):
+            report = subquery + rng.choice(rests) + rng.choice(ends)
+            rows = f"<source>.where(.owner != null).map(d => {report}).toArray()"
+            shape = rng.choice([rows, rows, f"at (<time>) {{ {rows} }}", f"<write>\n{rows}"])
+            with random_sizes(rng):
+                text = random_query(rng, times, shape=shape)
+                assert_same_as_plain(store, text, rng.choice(CALLERS[:4]))
+
+    assert counts["skipping batches"]
 
 
 @pytest.mark.parametrize("seed", seeds(1, 2))
@@ -478,12 +499,23 @@ def test_new_tenant_does_not_reveal_its_replaced_versions_on_a_later_page(form: 
 
 def test_migration_does_not_prove_an_earlier_privilege_on_a_later_page() -> None:
     store = batch_data.empty_store()
-    store.data("""C.definition.update({indexes: {byOrgT: null, byOrgI: null}, wildcard: "Any",
+    store.data("""C.definition.update({wildcard: "Any",
+      indexes: {byOrgT: null, byOrgBy: null, byOrgI: null},
       fields: {org: {signature: "Any"}, next: {signature: "Any"}}}).name""")
     change = """C.definition.update({fields: {next: null}, migrations: [
       {drop: {field: ".org"}}, {move: {field: ".next", to: ".org"}}]})"""
 
     assert [None] * 9 == second_page(LATER_PAGES["reference"], "a", change, store)
+
+
+def test_unfinished_subqueries_test_no_surplus_in_a_query_that_may_write(
+    tickets: EngineStore,
+) -> None:
+    subquery = "C.where(.k == d.n).firstWhere(c => T(50 + c.n)!.i == 21)!.id"
+    _, effects = assert_same_as_plain(tickets, may_write(f"T.all().take(9).map(d => {subquery})"))
+
+    assert conflicts(effects.reads, written_keys(tickets, "T(51)!.delete()"))
+    assert not conflicts(effects.reads, written_keys(tickets, "T(52)!.delete()"))
 
 
 @pytest.fixture(scope="module")

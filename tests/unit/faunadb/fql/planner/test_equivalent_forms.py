@@ -69,9 +69,6 @@ class Form(NamedTuple):
 
 # The forms that may cost more, with their callers. Each key begins a row of the manual's table.
 EXCEPTIONS: dict[str, Callable[[Form, str], bool]] = {
-    "A server key omits the tenant field": lambda form, who: (
-        who == "server" and "Visit.where" in form.text
-    ),
     "A token examines a whole collection": lambda form, who: (
         who == "token" and "Patient.all()" in form.text and "p =>" not in form.text
     ),
