@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from faunadb.fql.executor import subqueries
-from faunadb.fql.executor.batches import control, filters
-from faunadb.fql.planner import groups
+from faunadb.fql.executor.batches import control, documents, filters
+from faunadb.fql.planner import groups, predicates
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.stdlib import arrays
 from faunadb.model.codec import QueryResponse
 from faunadb.store import row_blocks
 from faunadb.store.keyspace import blocks
@@ -26,6 +27,8 @@ _THRESHOLDS = {
 _SIZES = (
     (filters, "AHEAD_ROW_STEPS", (0, 256, 256)),
     (subqueries, "SETS_MAX", (2, 64)),
+    (subqueries, "GROWTH", (2, 8)),
+    (arrays, "SEARCHED_BY_ROW", ((0, 1), (3, 64))),
     (groups, "ENTRIES_MAX", (2, 64)),
     (row_blocks, "DECODER_FROM_ROWS", (0, 5, 64)),
     (row_blocks, "NEARBY_IDS_MIN", (2, 24)),
@@ -51,6 +54,15 @@ def begin_batches_at(patch: pytest.MonkeyPatch, rows: int) -> None:
     """Let every kind of work run in batches from `rows` rows on."""
     for name in _THRESHOLDS:
         patch.setattr(control, name, rows)
+
+
+@contextmanager
+def without_proofs() -> Iterator[None]:
+    """Let the read predicates judge each document of the queries inside the block."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (documents, predicates):
+            patch.setattr(module, "is_granted", lambda *_: False)
+        yield
 
 
 @contextmanager

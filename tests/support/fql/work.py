@@ -1,6 +1,7 @@
 """Measurement of the work that a query really does, whatever its statistics show to its caller."""
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
@@ -68,3 +69,22 @@ def measure(store: EngineStore, text: str, who: str = "admin", **options: Any) -
         response = store.query(text, who, commit=False, **options)
     steps, documents, plan = totals[-1]
     return Work(steps, documents, keys[0], plan, response)
+
+
+def count_calls(run: Callable[[], Any]) -> int:
+    """Return the calls of Python and C functions that `run` makes.
+
+    Unlike steps and keys, they include planning, authorization and the overhead of each batch.
+    """
+    count = 0
+
+    def on_event(_frame: Any, event: str, _argument: Any) -> None:
+        nonlocal count
+        count += event in ("call", "c_call")
+
+    sys.setprofile(on_event)
+    try:
+        run()
+    finally:
+        sys.setprofile(None)
+    return count

@@ -9,8 +9,10 @@ be read by itself.
 Invariants: only lookups whose documents are all readable are made here.
 """
 
-from collections.abc import Sequence
-from itertools import accumulate, chain, product
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import accumulate, chain, compress, pairwise, product
 from math import prod
 from operator import attrgetter, length_hint
 from typing import Any, Protocol
@@ -18,12 +20,13 @@ from typing import Any, Protocol
 import msgspec
 from msgspec.structs import replace
 
-from faunadb.fql.executor.batches.columns import owners, selected
+from faunadb.fql.executor.batches.columns import Column, owners, selected
 from faunadb.fql.executor.batches.documents import Scanned
+from faunadb.fql.executor.batches.filters import read_ahead
 from faunadb.fql.executor.batches.operators import ALL, Demand, Unusual
 from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet, OrderSet, WhereSet
-from faunadb.fql.executor.subqueries import Groups, are_alike, filtered
+from faunadb.fql.executor.subqueries import GROWTH, Groups, Test, are_alike, passing
 from faunadb.fql.planner.choice import Ordering, direction
 from faunadb.fql.planner.constraints import Between, Formula, OneOf, intersected, member_key
 from faunadb.fql.planner.fields import Fields
@@ -75,19 +78,15 @@ def read_groups(
     goal = _goal_of(count, demand)
     if goal == ANY_ORDER and type(sets[0]) is OrderSet:
         sets = [without_order(rt, one) for one in sets]
-    ordered = sets[0] if type(sets[0]) is OrderSet else None
-    order = [] if ordered is None else order_of(ordered)
-    if ordered is not None and (not order or not are_alike(sets)):
-        return None
-    selections = sets if ordered is None else list(map(_source_of, sets))
-    levels: list[Sequence[Any]] = [selections]
-    while type(levels[-1][0]) is WhereSet and len(levels) <= FILTERS_MAX and are_alike(levels[-1]):
-        levels.append(list(map(_source_of, levels[-1])))
-    bases = levels.pop()
+    late, inner = _below_filters(sets)  # A plan does not include the filters after a sort.
+    late, sets = (late, inner) if type(inner[0]) is OrderSet else ([], sets)
+    order = order_of(sets[0]) if type(sets[0]) is OrderSet and are_alike(sets) else []
+    selections = list(map(_source_of, sets)) if order else sets
+    filters, bases = _below_filters(selections)
     base = bases[0]
-    if type(base) not in (AllSet, IndexSet) or not are_alike(bases) or base.backward:
+    if type(base) not in (AllSet, IndexSet) or not are_alike(bases) or (order and base.backward):
         return None
-    if base.lower is not None or base.upper is not None or (order and type(base) is IndexSet):
+    if base.lower is not None or base.upper is not None:
         return None
     if (bound := planner.statements.bind_each(rt, selections)) is None:
         return None
@@ -104,16 +103,28 @@ def read_groups(
         plan = _plan_of_filters(index, binding, arguments, given)
     if plan is None or (order and direction(index.values, order) is None):
         return None
-    filters = [] if plan.is_exact else levels[::-1]
+    if type(base) is IndexSet and 0 < len(order) < len(index.values):
+        return None  # Its ties are in the order of the other values, and not of the IDs.
+    tests = late if plan.is_exact else filters + late
     is_sorted_by_id = type(base) is AllSet and not order and bool(index.values)
-    if demand is Demand.COUNT and (count == ALL or not filters):
+    if demand is Demand.COUNT and (count == ALL or not tests):
         is_sorted_by_id = False  # The order decides only which documents a filter can fail on.
-    reader = _Reader(rt, binding, _granted(rt, plan, base, fields), order, demand)
-    groups = reader.read(count, is_sorted_by_id=is_sorted_by_id, has_filters=bool(filters))
-    if groups is not None and rt.hints is not None and type(base) is IndexSet:
+    steps = COUNTED_ENTRY_STEPS if demand is Demand.COUNT and not tests else INDEX_ROW_STEPS
+    reader = _Reader(rt, binding, _granted(rt, plan, base, fields), order, is_sorted_by_id, steps)
+    groups = passing(rt, reader.window, len(sets), tests, count)
+    if rt.hints is not None and type(base) is IndexSet:
         for call, docs in zip(bases, groups.lists(), strict=True):
             call.on_results(rt, docs or ())
-    return groups and filtered(rt, groups, filters, count)
+    return groups
+
+
+def _below_filters(sets: Sequence[Any]) -> tuple[list[Test], Sequence[Any]]:
+    """Return the last filters of `sets` from the inside out, and the sets to which they apply."""
+    tests: list[Test] = []
+    while type(sets[0]) is WhereSet and len(tests) < FILTERS_MAX and are_alike(sets):
+        tests.insert(0, Test([one.function for one in sets], sets[0].at))
+        sets = list(map(_source_of, sets))
+    return tests, sets
 
 
 def _goal_of(count: int, demand: Demand) -> Goal:
@@ -165,7 +176,7 @@ def _plan_of_filters(
     parameters = binding.plan.parameters
     numbers = {one.path: n for n, one in enumerate(parameters) if one.relation in EQUALITIES}
     ranges = {one.path for one in parameters} - numbers.keys()
-    if not numbers or not numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys():
+    if not parameters or not numbers.keys() <= set(index.terms) <= numbers.keys() | given.keys():
         return None
     if not ranges <= {value.path for value in index.values[:1]}:
         return None
@@ -222,103 +233,117 @@ def _granted(rt: Runtime, plan: _Plan, base: Any, fields: Fields) -> _Plan:
     return replace(plan, lookups=lookups)
 
 
+def _ranges(sets: Sequence[Sequence[LookupRange]], sizes: list[int]) -> Iterator[range | None]:
+    """Yield the entries of each set, or None if it is unread or several lookups have entries."""
+    ends = [0, *accumulate(sizes)]
+    for first, last in pairwise([0, *accumulate(map(len, sets))]):
+        own = sizes[first:last]
+        is_single = first < last <= len(sizes) and max(own) == sum(own)
+        yield range(ends[first], ends[last]) if is_single else None
+
+
+@dataclass
 class _Reader:
     """The read of the lookups of `plan`, in the `order` of a sort if there is one."""
 
-    def __init__(
-        self, rt: Runtime, binding: Binding, plan: _Plan, order: Sequence[Ordering], demand: Demand
-    ) -> None:
-        self._rt = rt
-        self._binding = binding
-        self._plan = plan
-        self._order = order
-        self._demand = demand
-        self._is_backward = bool(order) and direction(plan.index.values, order) is True
-        self._has_ties = bool(order) and (self._is_backward or len(order) < len(plan.index.values))
+    rt: Runtime
+    binding: Binding
+    plan: _Plan
+    order: Sequence[Ordering]
+    is_sorted_by_id: bool
+    entry_steps: int
 
-    def read(self, count: int, *, is_sorted_by_id: bool, has_filters: bool) -> Groups | None:
-        """Return the first `count` documents of each set, before its filters."""
-        rt = self._rt
-        binding = self._binding
-        plan = self._plan
-        lookups = list(chain.from_iterable(filter(None, plan.lookups)))
-        is_whole = is_sorted_by_id or count > ENTRIES_MAX
-        limit = ENTRIES_MAX + 1 if is_whole else count + self._has_ties
-        if not lookups:
-            return None
+    def __post_init__(self) -> None:
+        values = self.plan.index.values
+        order = self.order
+        self._is_backward = bool(direction(values, order) if order else self.binding.base.backward)
+        self._has_ties = bool(order) and (self._is_backward or len(order) < len(values))
+        self._limit = 0  # The entries of each lookup that `_column` has at most.
+        self._column = Column([])
+        # For each set, the places of its first elements in `_column`, and whether more may follow.
+        self._found: list[tuple[Sequence[int], bool]] = [((), True)] * len(self.plan.lookups)
+
+    def window(self, start: int, end: int, is_open: Sequence[bool]) -> Groups:
+        """Return a `Window` of the documents of each set, before its filters."""
+        rt = self.rt
+        pairs = zip(self.plan.lookups, is_open, strict=True)
+        sets = [one if one and is_wanted else [] for one, is_wanted in pairs]
+        if not self._limit and any(sets):
+            self._read(sets, end)
+        while rt.may_read_ahead and self._limit <= ENTRIES_MAX:
+            if not any(more and len(places) < end for places, more in compress(self._found, sets)):
+                break
+            read_ahead(rt, ENTRIES_MAX * sum(is_open), partial(self._read, sets, end))
+        groups = [
+            places[start:end] if one and (len(places) >= end or not has_more) else None
+            for one, (places, has_more) in zip(sets, self._found, strict=True)
+        ]
+        self._report(groups)
+        column = self._column.take(list(chain.from_iterable(filter(None, groups))))
+        rt.reads += column.size
+        return Groups(column, [None if one is None else len(one) for one in groups])
+
+    def _read(self, sets: list[list[LookupRange]], count: int) -> None:
+        """Read more entries of `sets` than before, and at least `count` if that is possible."""
+        rt = self.rt
+        index = self.plan.index
+        base, reader, at = self.binding.base, self.binding.reader, self.binding.at
+        lookups = list(chain.from_iterable(sets))
+        is_whole = self.is_sorted_by_id or count > ENTRIES_MAX
+        wanted = ALL if is_whole else max(count + self._has_ties, GROWTH * self._limit)
+        limit = min(wanted, ENTRIES_MAX + 1)
+        self._limit = ALL  # If this read fails, no other follows.
         terms = [one[0] for one in lookups]
         length = sum(map(length_hint, chain.from_iterable(terms)))
         rt.charge(LOOKUP_STEPS * len(lookups) + length // STEP_BYTES)
         found = rt.view.lookups(
-            plan.index, binding.base.coll, lookups, limit,
-            reverse=self._is_backward, at=binding.at, is_whole=is_whole,
-        )  # fmt: skip
+            index, base.coll, lookups, limit, reverse=self._is_backward, at=at, is_whole=is_whole
+        )
         if found is None:
-            return None
+            return
         block, sizes = found
         block.read(len(block))
         rt.charge_bytes_read()
-        ranges = self._ranges(sizes, limit if is_whole else None)
         try:
-            groups = self._arranged(block, ranges, count, is_sorted_by_id=is_sorted_by_id)
+            self._found = list(self._arranged(block, _ranges(sets, sizes), limit))
         except Unusual:
-            return None
-        places = list(chain.from_iterable(filter(None, groups)))
-        is_counted = self._demand is Demand.COUNT and not has_filters
+            return
         for size in sizes:  # One charge for all could exceed the overdraft of the event loop.
-            rt.charge(size * (COUNTED_ENTRY_STEPS if is_counted else INDEX_ROW_STEPS))
-        scan = IndexScan(rt, binding.reader, binding.base.coll, binding.at, plan.index, terms[0])
+            rt.charge(size * self.entry_steps)
+        scan = IndexScan(rt, reader, base.coll, at, index, terms[0])
         scan.restrict_terms(terms)
-        rt.reads += len(places)
-        column = Scanned(
-            scan, block, places, binding.base.at, binding.reader, selected(terms, owners(sizes))
-        )
-        self._report(groups)
-        return Groups(column, [None if one is None else len(one) for one in groups])
-
-    def _ranges(self, sizes: list[int], overflow: int | None) -> list[range | None]:
-        """Return the entries of each set, or None if several lookups or too many entries exist."""
-        ends = [0, *accumulate(sizes)]
-        found: list[range | None] = []
-        last = 0
-        for lookups in self._plan.lookups:
-            first = last
-            last += len(lookups or ())
-            own = sizes[first:last]
-            is_read = lookups and last <= len(sizes) and overflow not in own
-            is_single = is_read and max(own) == sum(own)
-            found.append(range(ends[first], ends[last]) if is_single else None)
-        return found
+        terms = selected(terms, owners(sizes))
+        self._column = Scanned(scan, block, range(len(block)), base.at, reader, terms)
+        self._limit = limit
 
     def _arranged(
-        self, block: EntryBlock, ranges: list[range | None], count: int, *, is_sorted_by_id: bool
-    ) -> list[Sequence[int] | None]:
-        """Return the places of the first `count` elements of each set. Raises `Unusual`."""
-        if not len(block) or not (self._order or is_sorted_by_id):
-            return [one and one[:count] for one in ranges]
-        ids = block.ids(range(len(block)))
-        if is_sorted_by_id:
-            return [one and sorted(one, key=ids.__getitem__)[:count] for one in ranges]
-        sort_keys = SortKeys(self._rt, self._order, is_written=False)
-        keys = sort_keys.tie_keys(block.values(range(len(block))), 0, by_code_unit=False)
-        found: list[Sequence[int] | None] = []
+        self, block: EntryBlock, ranges: Iterator[range | None], limit: int
+    ) -> Iterator[tuple[Sequence[int], bool]]:
+        """Yield the new items of `_found`. Raises `Unusual`."""
+        every = range(len(block))
+        ids = block.ids(every) if every and (self.order or self.is_sorted_by_id) else []
+        keys = []
+        if every and self.order:
+            sort_keys = SortKeys(self.rt, self.order, is_written=False)
+            keys = sort_keys.tie_keys(block.values(every), 0, by_code_unit=False)
         for one in ranges:
-            if not one or not self._has_ties:
-                found.append(one and one[:count])
-            elif len(one) > count and keys[one[-1]] == keys[one[count - 1]]:
-                found.append(None)  # Entries that have not been read may be tied with the last one.
-            else:
-                part = slice(one.start, one.stop)
-                places = sorted_ties(keys[part], ids[part], is_backward=False)
-                found.append(selected(one, places[:count]))
-        return found
+            has_more = one is None or len(one) == limit
+            places: Sequence[int] = one or ()
+            if self.is_sorted_by_id:
+                places = sorted(() if has_more else places, key=ids.__getitem__)
+                places = places[::-1] if self._is_backward else places
+            elif one and self._has_ties:
+                # Entries that have not been read may be tied with the last one.
+                end = keys.index(keys[one[-1]], one.start) if has_more else one.stop
+                part = slice(one.start, end)
+                ranks = sorted_ties(keys[part], ids[part], is_backward=False) if ids[part] else []
+                places = selected(one, ranks)
+            yield places, has_more
 
     def _report(self, groups: Sequence[Sequence[int] | None]) -> None:
-        rt = self._rt
-        report = "index", self._binding.base, self._plan.index
-        if rt.hints is None:
-            rt.report(*report)
-            return
-        for lookups, places in zip(self._plan.lookups, groups, strict=True):
+        report = "index", self.binding.base, self.plan.index
+        for lookups, places in zip(self.plan.lookups, groups, strict=True):
             for number in range(0 if places is None else len(lookups or ())):
-                list(rt.report(*report, iter(() if number else places or ())))
+                list(self.rt.report(*report, iter(() if number else places or ())))
+                if self.rt.hints is None:
+                    return
