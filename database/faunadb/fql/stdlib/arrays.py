@@ -12,7 +12,7 @@ from itertools import chain, compress
 from typing import Any
 
 from faunadb.fql.executor.aggregates import DistinctValues
-from faunadb.fql.executor.batches.calls import map_array
+from faunadb.fql.executor.batches.calls import map_array, repays_batch
 from faunadb.fql.executor.sets import ArraySet, find
 from faunadb.fql.executor.sorting import ordered
 from faunadb.fql.runtime.budget import (
@@ -29,7 +29,7 @@ from faunadb.fql.runtime.registry import (
     getter,
     method,
 )
-from faunadb.fql.runtime.state import ELEMENTS_MAX, Doc, Lambda, Runtime
+from faunadb.fql.runtime.state import ELEMENTS_MAX, Runtime
 from faunadb.fql.stdlib.spare_copies import extended
 
 Items = list[Any]
@@ -132,11 +132,9 @@ def _index_with(rt: Runtime, items: Items, predicate: Any, *, outcome: bool) -> 
 
 def _suits_batches(rt: Runtime, items: Items, index: int, predicate: Any) -> bool:
     """Return whether a search should continue in batches from `index` on."""
-    if not rt.may_read_ahead or len(items) < 3 * index:
-        return False
-    if index == SEARCHED_BY_ROW[-1] or type(items[index]) is Doc or type(predicate) is not Lambda:
-        return True
-    return not rt.schema.names.keys().isdisjoint(predicate.code.columns.uses().names)
+    size = 3 * index
+    is_allowed = rt.may_read_ahead and len(items) >= size
+    return is_allowed and repays_batch(rt, predicate, size, (type(items[index]),))
 
 
 @method("Array#", "every", "(predicate: (A => Boolean | Null)) => Boolean")
