@@ -1,7 +1,7 @@
 """Creation of a full backup from a member's snapshot.
 
 1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`, `scratch_copy.py`).
-2. Encode its key-value pairs into 64 MiB parts and upload each one when it is full (`parts.py`).
+2. Encode its key-value pairs into parts of up to 64 MiB, and upload each one (`parts.py`).
 3. Compare the hash of the encoded data with the state hash recorded in the snapshot. If they
    differ, begin again with another member.
 4. Verify the upload as requested, by reading every part back or by a trial restore.
@@ -38,6 +38,8 @@ from faunadb.backup.manifest import (
     MANIFEST_BYTES_MAX,
     PART_BYTES,
     PROPOSAL,
+    SHARED_PART_BYTES,
+    SHORT_PARTS_MAX,
     Manifest,
     Part,
     Retention,
@@ -73,6 +75,7 @@ from faunadb.disk.ports import DATA_NAME, BulkReader, Engine
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
+from faunadb.store.keyspace import keys
 from faunadb.store.replicated.metadata import StateMetadata
 
 Verify = Literal["none", "checksum", "restore"]
@@ -296,7 +299,11 @@ def _build_manifest(
 
 
 class _PartUploader:
-    """Collects key-value pairs into parts and uploads each part when it is full."""
+    """Collects key-value pairs into parts and uploads each part when it is full.
+
+    A part ends early at the boundary of a database, so that the restore of one database downloads
+    little of the others.
+    """
 
     def __init__(self, options: BackupOptions, objects: ObjectStore, run: str) -> None:
         self._objects = objects
@@ -304,10 +311,14 @@ class _PartUploader:
         self._folder = backup_folder(options.cluster_id, options.backup_id)
         self._part_bytes = options.part_bytes
         self._writer = PartWriter(1, run)
+        self._short_parts = 0
         self.done: list[Part] = []
 
     def add(self, pairs: list[tuple[bytes, bytes]]) -> int:
         """Add pairs, and return their encoded size."""
+        if pairs and self._is_at_boundary(pairs[-1][0]):
+            self._short_parts += 1
+            self.end()
         size_bytes = self._writer.add(pairs)
         if self._writer.bytes_held >= self._part_bytes:
             self.end()
@@ -321,6 +332,14 @@ class _PartUploader:
         self._objects.put(f"{self._folder}/{part.name}", block)
         self.done.append(part)
         self._writer = PartWriter(len(self.done) + 1, self._run)
+
+    def _is_at_boundary(self, key: bytes) -> bool:
+        """Return whether the part must end before a batch that reaches `key`."""
+        return (
+            self._writer.bytes_held >= SHARED_PART_BYTES
+            and self._short_parts < SHORT_PARTS_MAX
+            and not key.startswith(self._writer.first_key[: keys.SCOPE_HEAD_BYTES])
+        )
 
 
 def _commit(own: Manifest, objects: ObjectStore) -> Manifest:
@@ -406,13 +425,13 @@ def _scratch(parent: Path | None) -> Iterator[Path]:
 
 
 @contextmanager
-def scratch_state(parent: Path | None, backup: Manifest) -> Iterator[Engine]:
+def scratch_state(parent: Path | None, size_bytes: int) -> Iterator[Engine]:
     """Yield an empty state in a temporary directory below `parent`, and remove it afterwards.
 
-    Raises OSError if the directory has no room for `backup`.
+    Raises OSError if the directory has no room for `size_bytes`.
     """
     with _scratch(parent) as folder:
-        require_scratch_space(backup.size_bytes(), folder)
+        require_scratch_space(size_bytes, folder)
         (folder / "state").mkdir()
         with closing(LmdbEngines(folder).open("state")) as engine:
             yield engine

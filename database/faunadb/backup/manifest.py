@@ -25,6 +25,8 @@ from faunadb.model.role import Role
 FORMAT = 5
 MIB = 1024 * 1024
 PART_BYTES = 64 * MIB  # target size; the batch that reaches it is the part's last
+SHARED_PART_BYTES = MIB  # target size of a part with the pairs of several databases
+SHORT_PARTS_MAX = 2000  # parts that end early for that reason; each costs a request
 PART_BYTES_MAX = 256 * MIB  # read limit; a pair is never larger than a request
 STORED_BYTES_MAX = PART_BYTES_MAX
 MANIFEST_BYTES_MAX = 64 * MIB  # 100,000 parts, 6 TiB
@@ -34,6 +36,7 @@ COMPARED = "compared"  # a marker: a replay of the archive has reached the backu
 LOG = "log"  # folder of the log archive, next to the cluster's backups
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
+_KEY = re.compile(r"(?:[0-9a-f]{2})*")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")
 PART_PREFIX = "data-"
 PROPOSAL = f"{PART_PREFIX}proposal"  # It and its votes are deleted like the parts of another run.
@@ -227,6 +230,8 @@ def _inconsistencies(manifest: Manifest) -> Iterator[str]:
             yield f"{part.name!r} is not a valid part name"
         if not 0 < part.bytes <= PART_BYTES_MAX or not 0 < part.stored_bytes <= STORED_BYTES_MAX:
             yield f"{part.name} has invalid sizes: {part.bytes} bytes, {part.stored_bytes} stored"
+        if not (_KEY.fullmatch(part.first_key) and _KEY.fullmatch(part.last_key)):
+            yield f"the keys of {part.name} are not in hex"
         if not last < part.first_key <= part.last_key:
             yield f"the keys of {part.name} do not follow those of the previous part"
         last = part.last_key

@@ -46,6 +46,10 @@ class PartWriter:
         return self._bytes
 
     @property
+    def first_key(self) -> bytes:
+        return self._first_key
+
+    @property
     def is_empty(self) -> bool:
         return not self._pairs
 

@@ -166,8 +166,7 @@ def apply(
     machine = StateMachine(kv, is_offline=True)
     for entries in _entries(plan, objects, progress):
         term, index = machine.record.applied
-        if entries[0].index != index + 1 or entries[0].term < term:
-            raise Corrupt("archive", f"entry {entries[0].id} does not follow {term}/{index}")
+        _check_follows(entries[0], term, index)
         try:
             machine.apply(entries)
         except Malformed as error:
@@ -187,16 +186,27 @@ def predict_end(
     plan: Plan, objects: ObjectStore, progress: Progress, observe: Observer = lambda _: None
 ) -> ReplayEnd:
     """Return where `apply` would end, by reading the segments without applying them."""
+    return read_payloads(plan, objects, progress, lambda each: observe(transactions_in(each)))
+
+
+def read_payloads(
+    plan: Plan, objects: ObjectStore, progress: Progress, observe: Callable[[Payload | None], None]
+) -> ReplayEnd:
+    """Pass the payload of each planned entry to `observe`, and return where the entries end.
+
+    Raises `StoreFailed`, or `Corrupt` if the entries are damaged or do not follow the backup.
+    """
     manifest = plan.manifest
     point = ReplayEnd(manifest.term, manifest.index, manifest.last_ts)
     for entries in _entries(plan, objects, progress):
+        _check_follows(entries[0], point.term, point.index)
         last_ts = point.last_ts
         for payload in map(_payload, entries):
             if isinstance(payload, RaiseFeatureLevel):
                 check_feature_level(payload.level, FEATURE_LEVEL)
-            transactions = transactions_in(payload)
-            observe(transactions)
-            last_ts = max([last_ts, *(each.ts for each in transactions)])
+            observe(payload)
+            if transactions := transactions_in(payload):
+                last_ts = max(last_ts, transactions[-1].ts)
         point = ReplayEnd(entries[-1].term, entries[-1].index, last_ts)
     return point
 
@@ -204,13 +214,6 @@ def predict_end(
 def read_segment(objects: ObjectStore, segment: Segment) -> list[Entry]:
     """Return the entries of a segment. Raises `Corrupt` or `StoreFailed`."""
     return get_checked(objects, segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
-
-
-def stored_bytes(plan: Plan, objects: ObjectStore) -> int:
-    """Return the compressed size of the planned segments. Raises `StoreFailed`."""
-    keys = {segment.key for segment in plan.path}
-    listed = objects.list(f"{plan.manifest.cluster_id}/{LOG}") if keys else ()
-    return sum(size_bytes for key, size_bytes in listed if key in keys)
 
 
 def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
@@ -378,6 +381,11 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
         covered_to = segment.last
         times = (found for entry in reversed(wanted) for found in reversed(_times([entry])))
         last_ts = next(times, last_ts)
+
+
+def _check_follows(entry: Entry, term: int, index: int) -> None:
+    if entry.index != index + 1 or entry.term < term:
+        raise Corrupt("archive", f"entry {entry.id} does not follow {term}/{index}")
 
 
 def _up_to(entries: list[Entry], target: Target) -> list[Entry]:

@@ -26,11 +26,16 @@ class NotReserved(Exception):
         self.needed_bytes = needed_bytes
 
 
-def require_reservation(data_bytes: int) -> None:
-    """Raise `NotReserved` if a scheduler has reserved less scratch space than `data_bytes`."""
+def is_reserved(data_bytes: int) -> bool:
+    """Return False if a scheduler has reserved less scratch space than `data_bytes`."""
     reserved_bytes = _bytes_in(RESERVED_VARIABLE)
-    if reserved_bytes is not None and data_bytes > reserved_bytes:
-        raise NotReserved(PAGE_FACTOR * data_bytes, reserved_bytes)
+    return reserved_bytes is None or data_bytes <= reserved_bytes
+
+
+def require_reservation(data_bytes: int) -> None:
+    """Raise `NotReserved` unless `is_reserved`."""
+    if not is_reserved(data_bytes):
+        raise NotReserved(PAGE_FACTOR * data_bytes, _bytes_in(RESERVED_VARIABLE) or 0)
 
 
 def require_scratch_space(data_bytes: int, folder: Path) -> None:

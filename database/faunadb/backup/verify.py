@@ -118,10 +118,15 @@ def base_pairs(
 ) -> Iterator[list[Pair]]:
     """Yield the backup's key-value pairs in sorted batches. Raises `Corrupt` or `StoreFailed`."""
     progress.stage("restore", manifest.stored_bytes(), parts=len(manifest.parts))
-    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
-        yield from read_part(part, _fetch(objects, folder, part), folder)
+        yield from part_pairs(objects, manifest, part)
         progress.advance(part.stored_bytes)
+
+
+def part_pairs(objects: ObjectStore, manifest: Manifest, part: Part) -> Iterator[list[Pair]]:
+    """Like `base_pairs` for one part. Its SHA-256 is checked before the first batch."""
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    return read_part(part, _fetch(objects, folder, part), folder)
 
 
 def missing_part(objects: ObjectStore, manifest: Manifest) -> Part | None:

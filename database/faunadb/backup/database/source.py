@@ -59,14 +59,36 @@ def reading_source() -> Iterator[None]:
 
 def find_database(reader: Reader, path: str) -> tuple[int, Fields] | None:
     """Return the number and the definition of the child database at `path`, or None."""
-    parent = number = ROOT
+    numbers = numbers_on_path(reader, path)
+    if len(numbers) <= len(path.split("/")):
+        return None
+    return numbers[-1], _definition(reader, numbers[-2], numbers[-1])
+
+
+def numbers_on_path(reader: Reader, path: str) -> list[int]:
+    """Return the numbers of the root and of the databases on `path`, as far as they exist."""
+    numbers = [ROOT]
     for name in path.split("/"):
-        parent = number
-        children = child_databases(reader, parent, keys.TS_MAX)
-        number = next((child for child, found in children if found == name), ROOT)
-        if number == ROOT:
-            return None
-    return number, _definition(reader, parent, number)
+        children = child_databases(reader, numbers[-1], keys.TS_MAX)
+        number = next((child for child, found in children if found == name), None)
+        if number is None:
+            break
+        numbers.append(number)
+    return numbers
+
+
+def tree_parents(reader: Reader, top: int) -> dict[int, int]:
+    """Return the parent of each descendant of `top`, and `top` as its own. Raises `Malformed`."""
+    parents = {top: top}
+    pending = [top]
+    while pending:
+        parent = pending.pop()
+        for child, _ in child_databases(reader, parent, keys.TS_MAX):
+            if child in parents:
+                raise Malformed(f"database {child} has several parents")
+            parents[child] = parent
+            pending.append(child)
+    return parents
 
 
 def similar_paths(reader: Reader, path: str) -> list[str]:
@@ -96,17 +118,11 @@ class SourceTree:
 
     def __init__(self, reader: BulkReader, top: int, fields: Fields) -> None:
         self._reader = reader
-        parents = {top: top}
-        self._definitions = {top: fields}
-        pending = [top]
-        while pending:
-            parent = pending.pop()
-            for child, _ in child_databases(reader, parent, keys.TS_MAX):
-                if child in parents:
-                    raise Malformed(f"database {child} has several parents")
-                parents[child] = parent
-                self._definitions[child] = _definition(reader, parent, child)
-                pending.append(child)
+        parents = tree_parents(reader, top)
+        self._definitions = {
+            number: fields if number == top else _definition(reader, parent, number)
+            for number, parent in parents.items()
+        }
         self._positions = {number: at for at, number in enumerate(sorted(parents))}
         self.databases = tuple(
             SourceDatabase(

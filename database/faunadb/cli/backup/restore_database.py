@@ -2,7 +2,7 @@
 
 1. Ask the target's leader for the record of the operation. A published one ends the command, and an
    unfinished one determines the point to restore.
-2. Restore the source cluster into a scratch directory, and verify its state hash.
+2. Restore only that database into a scratch directory (`backup/database/partial_copy.py`).
 3. Load the database from there, and publish it (`backup/database/`).
 
 The exit codes are those of `run.py`.
@@ -12,18 +12,20 @@ import asyncio
 import secrets
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from posixpath import dirname
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
-from faunadb.backup import replay, verify
+from faunadb.backup import replay
 from faunadb.backup.archive.log_source import LogSource, MemberFailed
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import read_catalog
-from faunadb.backup.create import BackupContext, scratch_state
+from faunadb.backup.create import BackupContext
 from faunadb.backup.database.loader import conflict, load_steps
+from faunadb.backup.database.partial_copy import Copier, Copy
 from faunadb.backup.database.source import (
     SourceTree,
     detach_references,
@@ -31,19 +33,16 @@ from faunadb.backup.database.source import (
     reading_source,
     similar_paths,
 )
-from faunadb.backup.expired_documents import ExpiredDocuments
 from faunadb.backup.manifest import check_cluster_id
 from faunadb.backup.progress import LogEvent
-from faunadb.backup.restore import load_backup
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
-from faunadb.backup.space import require_reservation
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.restore import count_expired
 from faunadb.cli.backup.runner import require_manifest, run_command
-from faunadb.cli.backup.selection import parse_target, restore_query, select_point
+from faunadb.cli.backup.selection import parse_target, restore_query, select_listed, select_point
 from faunadb.cli.results import AbandonResult, DatabaseRestoreResult
 from faunadb.disk.ports import BulkReader
-from faunadb.disk.scrub.batches import verify_state
+from faunadb.errors import Corrupt
 from faunadb.model.loads import (
     Abandon,
     Begin,
@@ -70,13 +69,6 @@ _DETACHED = (
     "the references in `data` of the Database document belonged to the source's parent, and now "
     "name a deleted collection; set them again"
 )
-
-
-class _Copy(NamedTuple):
-    """A verified copy of the source cluster."""
-
-    reader: BulkReader
-    expired: ExpiredDocuments
 
 
 class _Leader:
@@ -191,10 +183,14 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     if earlier is not None and earlier.is_published:
         return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
     if earlier is not None and options["move_at"]:  # The source may have been reopened meanwhile.
-        with _scratch_copy(context, _select(context, options), options) as copy, reading_source():
+        with _requested_copy(context, options) as (_, copy), reading_source():
             _checked_source(copy.reader, options)
-    point = _select(context, options) if earlier is None else _point_of(context, earlier.origin)
-    with _scratch_copy(context, point, options) as copy:
+    source = (
+        _requested_copy(context, options)
+        if earlier is None
+        else _copy_at(context, _point_of(context, earlier.origin), options)
+    )
+    with source as (point, copy):
         with reading_source():
             tree, plan = _plan(context, options, point, copy, earlier)
         if options["dry_run"]:
@@ -239,7 +235,7 @@ def _is_same_point(context: BackupContext, origin: Origin, options: Options) -> 
         return False
     # A time after the last transaction of the store is recorded as a log index. Only the log shows
     # whether another transaction precedes the requested time.
-    with _scratch_copy(context, _select(context, options), options) as copy:
+    with _requested_copy(context, options) as (_, copy):
         return describe(copy.reader).last_ts == origin.txn_ts
 
 
@@ -263,7 +259,7 @@ def _load(
         raise
 
 
-def _select(context: BackupContext, options: Options) -> RestorePoint:
+def _wait_for_archive(context: BackupContext, options: Options) -> None:
     give_up_s = time.monotonic() + options["retry_s"]
     if mode_us := options["move_at"]:
         context.progress.stage("wait_for_archive", until=format_micros(mode_us))
@@ -276,7 +272,6 @@ def _select(context: BackupContext, options: Options) -> RestorePoint:
                 is_transient=True,
             )
         time.sleep(RETRY_PAUSE_MAX_S)
-    return select_point(context, options)
 
 
 def _latest_us(context: BackupContext, options: Options) -> int:
@@ -296,28 +291,42 @@ def _point_of(context: BackupContext, origin: Origin) -> RestorePoint:
 
 
 @contextmanager
-def _scratch_copy(context: BackupContext, point: RestorePoint, options: Options) -> Iterator[_Copy]:
-    """Yield a verified copy of the source cluster at `point`."""
+def _requested_copy(
+    context: BackupContext, options: Options
+) -> Iterator[tuple[RestorePoint, Copy]]:
+    """Yield the point that the options select, and a copy of the database at that point.
+
+    The whole backup is read only if the copy meets damage, in order to select an intact one.
+    """
+    _wait_for_archive(context, options)
+    point = select_listed(context, options)
+    with ExitStack() as stack:
+        try:
+            found = stack.enter_context(_copy_at(context, point, options))
+        except Corrupt as damage:
+            context.progress.note("copy_failed", level="warning", error=damage.detail)
+            found = stack.enter_context(_copy_at(context, select_point(context, options), options))
+        yield found
+
+
+@contextmanager
+def _copy_at(
+    context: BackupContext, point: RestorePoint, options: Options
+) -> Iterator[tuple[RestorePoint, Copy]]:
+    """Yield `point`, and a copy of the database at that point."""
     objects = Subfolder(context.objects, point.subfolder)
-    manifest = point.manifest
-    plan = replay.make_plan(objects, manifest, point.target)
-    expired = count_expired(manifest, point.target)
-    require_reservation(manifest.size_bytes() + replay.stored_bytes(plan, objects))
-    with scratch_state(options["scratch_dir"], manifest) as engine:
-        base = verify.base_pairs(objects, manifest, context.progress)
-        load_backup(engine, manifest, expired.observe(base))
-        replay.apply(plan, objects, engine, context.progress, expired.add_transactions)
-        context.progress.stage("verify_state")
-        verify_state(engine)
-        with engine.read_in_bulk() as reader:
-            yield _Copy(reader, expired)
+    plan = replay.make_plan(objects, point.manifest, point.target)
+    begin_count = partial(count_expired, point.manifest, point.target)
+    copier = Copier(objects, plan, options["scratch_dir"], context.progress, begin_count)
+    with copier.database(options["from_database"], list(options["expect_source"])) as copy:
+        yield point, copy
 
 
 def _plan(
     context: BackupContext,
     options: Options,
     point: RestorePoint,
-    copy: _Copy,
+    copy: Copy,
     earlier: Load | None,
 ) -> tuple[SourceTree, Plan]:
     path = options["from_database"]

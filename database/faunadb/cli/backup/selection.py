@@ -1,6 +1,6 @@
 """The selection of a point to restore from the options of a command.
 
-A backup is read back before it is selected, and a damaged one is skipped.
+`select_point` reads a backup back before it selects it, and skips a damaged one.
 """
 
 import time
@@ -69,14 +69,8 @@ def select_point(
     """
     query = restore_query(options)
     if query is None:
-        ids = options["from_cluster_id"], options["backup_id"]
-        found = require_manifest(context.objects, *ids, options["manifest_sha256"])
-        if manifest.EXPIRED in verify.object_names(context.objects, *ids):
-            advice = "restore another one, or recover it with faunadb backup keep"
-            why = f"backup {ids[1]} has expired and will be deleted; {advice}"
-            fail(1, "no_backup", why, is_permanent=True)
-        point = RestorePoint(found, options["target"])
-        verify.read_back(context.objects, found, context.progress, inspect(point))
+        point = _named_point(context, options)
+        verify.read_back(context.objects, point.manifest, context.progress, inspect(point))
         return point
     context.progress.stage("list_backups")
     catalog = read_catalog(context.objects, query.cluster_id)
@@ -84,6 +78,27 @@ def select_point(
         until_us = time.time_ns() // 1000 - options["delay"] * 1_000_000
         catalog = seed_catalog(catalog, options["cluster_id"], until_us if options["delay"] else 0)
     return select_readable(context, catalog, query, options["manifest_sha256"], inspect)
+
+
+def select_listed(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
+    """Like `select_point`, but read nothing back, so that the point may turn out to be damaged."""
+    query = restore_query(options)
+    if query is None:
+        return _named_point(context, options)
+    context.progress.stage("list_backups")
+    point = select(read_catalog(context.objects, query.cluster_id), query)
+    _log_selection(context, point)
+    return point._replace(manifest=_full_manifest(context, point, options["manifest_sha256"]))
+
+
+def _named_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
+    ids = options["from_cluster_id"], options["backup_id"]
+    found = require_manifest(context.objects, *ids, options["manifest_sha256"])
+    if manifest.EXPIRED in verify.object_names(context.objects, *ids):
+        advice = "restore another one, or recover it with faunadb backup keep"
+        why = f"backup {ids[1]} has expired and will be deleted; {advice}"
+        fail(1, "no_backup", why, is_permanent=True)
+    return RestorePoint(found, options["target"])
 
 
 def select_readable(
@@ -104,10 +119,20 @@ def select_readable(
             raise Corrupt(checked.reason, f"{checked.detail}; {error.detail}") from None
     if query.accept_data_loss and point.target != query.target and query.target.ts_us is None:
         point = _stop_before_damage(context, point)
+    _log_selection(context, point)
+    return point._replace(manifest=checked)
+
+
+def _log_selection(context: BackupContext, point: RestorePoint) -> None:
     context.progress.stage(
         "restore_point_selected", target=str(point.target), **source_fields(point)
     )
-    return point._replace(manifest=checked)
+
+
+def _full_manifest(context: BackupContext, point: RestorePoint, sha256: str) -> manifest.Manifest:
+    """Without a key, the catalog has only the summary of an encrypted manifest."""
+    objects = Subfolder(context.objects, point.subfolder)
+    return require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
 
 
 def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestorePoint:
@@ -132,8 +157,7 @@ def _read_back(
     Raises `Refused`, because a missing key or a forgery is no reason to choose an older backup.
     """
     objects = Subfolder(context.objects, point.subfolder)
-    # Without a key, the catalog has only the summary of an encrypted manifest.
-    found = require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
+    found = _full_manifest(context, point, sha256)
     try:
         verify.read_back(objects, found, context.progress, inspect(point))
     except Refused:

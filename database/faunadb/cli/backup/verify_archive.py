@@ -215,7 +215,7 @@ class Verification:
             plan = replay.make_plan(self._objects, first, replay.Target(index=chain[0].index))
             if self._has_damaged_segment(plan.path):
                 raise _Restart
-        with scratch_state(self._scratch, chain[0]) as engine:
+        with scratch_state(self._scratch, chain[0].size_bytes()) as engine:
             self._load(engine, chain[0])
             for start, end in zip(chain, [*chain[1:], None], strict=True):
                 target = replay.Target(index=end.index if end else last_index)

@@ -101,9 +101,8 @@ def is_queued(buffer: Buffer, index: int) -> bool:
 
 def queued_builds(reader: Reader, database: int) -> Iterator[tuple[int, BuildPosition]]:
     """Yield the index and the position of each build of a child database."""
-    start = _build_prefix(database, 0)
-    end = keys.after(_build_prefix(database, (1 << _INDEX_BITS) - 1))
-    for found in mvcc.scan_newest(reader, start, end, keys.TS_MAX):
+    start = builds_prefix(database)
+    for found in mvcc.scan_newest(reader, start, keys.successor(start), keys.TS_MAX):
         if not found.deleted:
             position = msgspec.convert(mvcc.decode_fields(found.raw, found.ts), BuildPosition)
             yield keys.entry_doc_id(found.prefix) % (1 << _INDEX_BITS), position
@@ -124,6 +123,11 @@ def save_build_position(
 def end_build(buffer: Buffer, database: int, index: int) -> None:
     """Remove a finished, failed or obsolete build from the queue."""
     buffer.write([(_build_prefix(database, index), Entry(mvcc.DELETED, None))])
+
+
+def builds_prefix(database: int) -> bytes:
+    """Return the common prefix of the records of a child database's builds."""
+    return _build_prefix(database, 0)[: -_INDEX_BITS // 8]
 
 
 def _build_prefix(database: int, index: int) -> bytes:

@@ -1,30 +1,28 @@
-"""Tests that each command checks for disk space before it writes any data."""
+"""Tests that each command checks for disk space before it writes any data.
+
+`test_restore_database.py` has those of the restore of one database.
+"""
 
 import json
 import signal
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
 
-from faunadb.backup.archive.log_source import LogSource
 from faunadb.backup.space import LIMIT_VARIABLE, RESERVED_VARIABLE
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.main import commands
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.model.loads import LoadResponse
 from support.backup import CLUSTER_ID
 from support.backup.history import History
 
 MEMBERS = f"--members=m1:1 --tls-dir=DIR --cluster-id={CLUSTER_ID}"
-LOAD = f"restore-database {MEMBERS} --operation-id=op --from-database=shop --database=copy"
 WITH_SCRATCH = (
     f"create {MEMBERS} --backup-id=b2 --verify=restore",
     f"verify --cluster-id={CLUSTER_ID} --backup-id=b2 --restore",
-    LOAD,
-    f"{LOAD} --dry-run",
 )
 RESTORE = f"restore --cluster-id={'ab' * 16} --incarnation=1 --member-id=1 --name=m1"
 
@@ -32,7 +30,6 @@ RESTORE = f"restore --cluster-id={'ab' * 16} --incarnation=1 --member-id=1 --nam
 @pytest.fixture(autouse=True)
 def history(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> History:
     monkeypatch.setattr(signal, "signal", lambda *_: None)  # keep the test runner's handlers
-    monkeypatch.setattr(LogSource, "load", AsyncMock(return_value=LoadResponse(None)))
     monkeypatch.setattr(LmdbEngines, "open", Mock(side_effect=AssertionError("data is written")))
     history = History(FolderObjectStore(tmp_path / "store"))
     history.write(1, 2).backup("b2", 2.5)
@@ -52,16 +49,6 @@ def test_command_asks_once_for_a_larger_reservation(line: str, tmp_path: Path) -
 
     with pytest.raises(AssertionError, match="data is written"):
         failure(line, tmp_path, **{RESERVED_VARIABLE: str(needed_bytes)})
-
-
-def test_reservation_covers_the_archive_after_the_backup(history: History, tmp_path: Path) -> None:
-    without_archive = failure(LOAD, tmp_path, **{RESERVED_VARIABLE: "1"})["needed_bytes"]
-    history.write(*range(3, 100)).archive(1, 100)
-
-    assert (
-        "not_reserved"
-        == failure(LOAD, tmp_path, **{RESERVED_VARIABLE: str(without_archive)})["reason"]
-    )
 
 
 @pytest.mark.parametrize("line", WITH_SCRATCH)
