@@ -18,7 +18,7 @@ from support.e2e.sessions import connect
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 TIMEOUT_S = 120.0
-MEGABYTES = 200  # more than a Job reserves for a source of unknown size
+MEGABYTES = 250  # more than a Job reserves for a small database
 
 
 def reserved_bytes(env: BackupEnv, job: str) -> int:
@@ -93,4 +93,4 @@ def restore_without_the_source(env: BackupEnv) -> None:
 
     status = wait_for("the restore to end", outcome, seconds_max=TIMEOUT_S)
     assert "Completed" == status["phase"], status
-    assert quantity(env.status("next")["dataSize"]) < reserved_bytes(env, "back-load")
+    assert reserved_bytes(env, "back-load") < quantity(env.status("next")["dataSize"])

@@ -68,7 +68,7 @@ class LoadJobSpec(msgspec.Struct, frozen=True):
     expected_target: Manifest
     settings: Manifest  # the fields to override in the restored `Database` document
     dry_run: bool
-    source_bytes: int = 0  # the size of the source cluster's state; 0 if it is unknown
+    source_bytes: int = 0  # the size of the Job's copy; 0 if it is unknown
 
 
 def restore_pvc(

@@ -1,8 +1,8 @@
 """The scratch space of a Job that writes a copy of a cluster's data.
 
-The first Job is sized from the state that the members report. Its command compares that size with
-the data before it copies any. If the data is larger, for example because the source cluster is
-gone, the command reports the size that it needs, and the controller replaces the Job.
+The first Job is sized from the state that the members report, or gets the minimum if it copies only
+one database. Its command compares that size with the data. If the data is larger, the command
+reports the size that it needs, and the controller replaces the Job.
 """
 
 import math

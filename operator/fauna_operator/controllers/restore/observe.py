@@ -9,6 +9,7 @@ from fauna_operator.controllers.restore.destination import ReadDestination
 from fauna_operator.controllers.restore.model import Observation, TargetCluster
 from fauna_operator.model import Desired, RestoreRequest, names
 from fauna_operator.model.api.cluster.status import cluster_status, internal
+from fauna_operator.model.api.cluster.versions import has_member_before
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.certificates import LOAD
 from fauna_operator.model.conditions import find_condition, has_quorum
@@ -20,6 +21,8 @@ from fauna_operator.model.restores import (
 )
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import if_own
+
+PARTIAL_RELEASE = 0, 5  # the Job of an older image copies the whole source cluster
 
 
 async def observe(
@@ -74,7 +77,8 @@ async def observe_database(
     """Add the inputs of a restore of one database. Raises `OperatorError` if a read fails."""
     namespace = request.namespace
     phase = request.status.phase
-    if phase in (RestorePhase.VALIDATING, RestorePhase.LOADING):
+    copies_cluster = observed.target and has_member_before(observed.target.status, PARTIAL_RELEASE)
+    if copies_cluster and phase in (RestorePhase.VALIDATING, RestorePhase.LOADING):
         observed = msgspec.structs.replace(
             observed, source_bytes=await _source_bytes(kube, request)
         )
