@@ -3,8 +3,9 @@
     make bench NAME=sizing_report
 
 They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member`,
-`bench.scaling`, `bench.two_clusters` and `bench.operator_cost`. A table replaces the one that has
-the same first heading. The data limits are computed by the code that enforces them.
+`bench.scaling`, `bench.two_clusters`, `bench.move_database` and `bench.operator_cost`. A table
+replaces the one that has the same first heading. The data limits are computed by the code that
+enforces them.
 """
 
 import json
@@ -55,6 +56,7 @@ def pages() -> dict[Path, str]:
             list(_bandwidth(sizing)),
             list(_times(large)),
             list(_load(large)),
+            list(_moves(_read("move-database.json"))),
             list(_verification(sizing)),
         ],
         CPU_GUIDE: [
@@ -111,6 +113,23 @@ def _times(large: dict[str, Any]) -> Iterator[Row]:
             scales = (mib / tested_mib if is_proportional else 1 for mib in ESTIMATES.values())
             estimates = (_duration(seconds * scale) for scale in scales)
             yield title, _size(tested_mib), _duration(seconds), *estimates
+
+
+def _moves(record: dict[str, Any]) -> Iterator[Row]:
+    yield "Data of a neighbour", "Log since the backup", "CPU time", "Each GiB of log, estimated"
+    documents = f"{record['documents']:,} documents"
+    titles = {
+        "alone": "None",
+        "backup": f"{documents} in the backup",
+        "large_transactions": f"{documents} in the archive, in large transactions",
+        "small_transactions": f"{record['writes']:,} small transactions in the archive",
+    }
+    least_s = min(case["cpu_s"] for case in record["cases"].values())
+    for name, title in titles.items():
+        case = record["cases"][name]
+        mib = case["log_mib"]
+        rate = _duration((case["cpu_s"] - least_s) * 1024 / mib) if mib else "Nothing"
+        yield title, f"{mib} MiB", f"{case['cpu_s']:.2f} s", rate
 
 
 def _verification(sizing: dict[str, Any]) -> Iterator[Row]:

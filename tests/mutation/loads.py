@@ -8,10 +8,33 @@ SNAPSHOT = (
     "tests/unit/faunadb/disk/stream/test_transfer.py"
     "::test_snapshot_during_a_load_has_every_pair_once"
 )
+COPY = "tests/unit/faunadb/backup/test_partial_copy.py"
 STEPS = "node/query/load/steps.py"
 PUBLICATION = "node/query/load/publication.py"
 
 MUTATIONS = (
+    Mutation(
+        name="copy of a database keeps removed versions",
+        file="backup/database/partial_copy.py",
+        old="            self._remove(payload)\n",
+        new="            pass\n",
+        test=f"{COPY}::test_copy_equals_a_full_restore",
+    ),
+    Mutation(
+        name="copy of a database lacks a child that the log has created",
+        file="backup/database/partial_copy.py",
+        old="                if ranges.includes(needed):\n",
+        new="                if ranges.databases & needed.databases or ranges.includes(needed):\n",
+        test=f"{COPY}::test_copy_equals_a_full_restore",
+    ),
+    Mutation(
+        name="copy of a database is not verified",
+        file="backup/database/partial_copy.py",
+        old="            verify_state(engine)\n",
+        new="",
+        test=f"{COPY}::test_damage_in_the_scratch_directory_is_detected",
+        fails_with="Failed",
+    ),
     Mutation(
         name="snapshot takes every loaded pair from the log",
         file="disk/stream/partial_state.py",

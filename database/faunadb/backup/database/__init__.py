@@ -1,5 +1,7 @@
 """The restore of one database into a running cluster, as a client of its leader.
 
-source.py    one database and its descendants in a scratch copy of the source cluster
-loader.py    the sequence of steps that loads and publishes them
+key_ranges.py      the keys that belong to one database and its descendants
+partial_copy.py    the scratch copy of those keys, from a backup and the log
+source.py          the databases in that copy, under new numbers
+loader.py          the sequence of steps that loads and publishes them
 """

@@ -179,7 +179,7 @@ def _scratch_dir_option(command: Any) -> Any:
     return click.option(
         "--scratch-dir",
         type=_DIRECTORY,
-        help="Directory for temporary files. It needs free space for a copy of the cluster's data."
+        help="Directory for temporary files. It needs free space for a copy of the data."
         " Defaults to the system's temporary directory.",
     )(command)
 
