@@ -10,6 +10,7 @@ document. The CPU time is that of the command, including its start, and is the l
 import argparse
 import json
 import resource
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from bench.compare import results
 from bench.restore_database import query
 
 from support.process.archive import running_archiver
-from support.process.cluster import SECRET, Cluster, cluster, run_program
+from support.process.cluster import DIE_WITH_PARENT, PROGRAM, SECRET, Cluster, cluster
 
 BATCH = 2000
 MOVES = 3
@@ -69,9 +70,7 @@ def measure(documents: int, writes: int) -> dict[str, dict[str, float]]:
                 write(members, writes, 1, CLIENTS)
             archiver.wait_for(members.leader().status()["commit"])
             if case in ("alone", "backup"):
-                run_program(
-                    "backup", "create", *options_of(members, "backup"), f"--backup-id={case}"
-                )
+                run(members, "backup", "create", f"--backup-id={case}")
                 backed_up_bytes = log_bytes(members.folder / "store")
             cases[case] = {
                 "cpu_s": min(move(members, f"{case}{n}") for n in range(MOVES)),
@@ -94,23 +93,24 @@ def move(members: Cluster, name: str) -> float:
     query(members, "", f'Database.byName("{name}")!.update({{ mode: "read_only" }})')
     since = query(members, "", f'Database.byName("{name}")!.mode_ts!.toString()')
     before_s = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-    run_program(
-        *("backup", "restore-database", *options_of(members, "load"), f"--move-at={since}"),
-        *(f"--from-database={name}", f"--database={name}_moved"),
-    )
+    paths = f"--from-database={name}", f"--database={name}_moved"
+    run(members, "load", "restore-database", f"--move-at={since}", *paths)
     cpu_s = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before_s
     assert 100 == query(members, f"{name}_moved", "Order.all().count()")
     return round(cpu_s, 2)
 
 
-def options_of(members: Cluster, role: str) -> list[str]:
+def run(members: Cluster, role: str, *arguments: str) -> None:
+    """Run a backup command with the certificate of `role`."""
     address = members.leader().address
-    return [
+    options = (
         f"--store=file://{members.folder}/store",
         f"--members={address.host}:{address.admin_port}",
         f"--tls-dir={members.folder}/tls/{role}",
         f"--cluster-id={members.cluster_id}",
-    ]
+    )
+    command = [*DIE_WITH_PARENT, *PROGRAM, "backup", *arguments, *options]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
 def log_bytes(store: Path) -> int:

@@ -168,14 +168,16 @@ class _CopyWriter:
         self._ranges = ranges
         self._expired = expired
         self._hash = StateHash()
-        self._pending: list[Pair] = []
+        self._pending: list[Pair] = []  # from the log
         self._pending_bytes = 0
         self._size_bytes = 0
 
     def add_sorted(self, pairs: list[Pair]) -> None:
         """Add pairs of the backup, which follow all earlier ones."""
         self._expired.add_sorted(pairs)
-        self._put(pairs, stored_bytes(pairs))
+        if self._admit(pairs, stored_bytes(pairs)):
+            with synced_in_steps(self._engine), self._engine.write() as writer:
+                writer.put_sorted(pairs)
 
     def apply(self, payload: Payload | None) -> None:
         """Change the versions as the state machine would. The usage counters stay as they are."""
@@ -205,24 +207,24 @@ class _CopyWriter:
         if writes or loaded:
             own = msgspec.structs.replace(transaction, writes=tuple(writes), loaded=tuple(loaded))
             self._expired.add_transactions([own])
-            pairs = writes + loaded
-            self._put(pairs, PAGE_FACTOR * stored_bytes(pairs))  # They split pages.
-
-    def _put(self, pairs: list[Pair], size_bytes: int) -> None:
-        self._pending += pairs
-        self._pending_bytes += size_bytes
-        if self._pending_bytes >= PACE_BYTES:
-            self._flush()
+            self._pending += own.writes + own.loaded
+            self._pending_bytes += stored_bytes(own.writes + own.loaded)
+            if self._pending_bytes >= PACE_BYTES:
+                self._flush()
 
     def _flush(self) -> None:
         pairs = sorted(self._pending)
-        self._size_bytes += self._pending_bytes
+        if self._admit(pairs, PAGE_FACTOR * self._pending_bytes):  # These pairs split pages.
+            with synced_in_steps(self._engine), self._engine.write() as writer:
+                writer.put_unverified(pairs)
         self._pending = []
         self._pending_bytes = 0
-        if pairs and is_reserved(self._size_bytes):
-            self._hash.add(pairs)
-            with synced_in_steps(self._engine), self._engine.write() as writer:
-                writer.put_sorted(pairs)
+
+    def _admit(self, pairs: list[Pair], size_bytes: int) -> bool:
+        """Count new pairs, and return whether there are any and they may be written."""
+        self._size_bytes += size_bytes
+        self._hash.add(pairs)
+        return bool(pairs) and is_reserved(self._size_bytes)
 
     def _remove(self, command: RemoveVersions) -> None:
         spans = [span for span in removed_spans(command) if self._ranges.between(*span)]

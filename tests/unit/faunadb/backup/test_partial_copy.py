@@ -11,19 +11,22 @@ from typing import Any
 import msgspec
 import pytest
 
+from corpus.layout import ALL, Corpus
 from faunadb.backup import create, replay
+from faunadb.backup.catalog import read_catalog
 from faunadb.backup.create import BackupContext, BackupOptions, make_backup
 from faunadb.backup.database import partial_copy
 from faunadb.backup.database.partial_copy import Copier, Copy
 from faunadb.backup.database.source import SourceTree, find_database, similar_paths
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.expired_documents import ExpiredDocuments
-from faunadb.backup.manifest import Manifest
+from faunadb.backup.manifest import MANIFEST, Manifest
 from faunadb.backup.progress import Progress
 from faunadb.backup.replay import Target
 from faunadb.backup.restore import load_backup
 from faunadb.backup.space import RESERVED_VARIABLE, NotReserved
-from faunadb.backup.stores.object_store import ObjectStore
+from faunadb.backup.stores.encryption import is_encrypted
+from faunadb.backup.stores.object_store import FolderObjectStore, ObjectStore, Subfolder
 from faunadb.backup.verify import base_pairs
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import Engine
@@ -50,7 +53,7 @@ from support.backup import CLUSTER_ID, FileSnapshotSource
 from support.backup.tenants import MemoryObjects, RecordedSite, store_backup, store_log
 from support.disk.history import in_memory
 from support.disk.streams import pairs_of
-from support.effort import IS_SMALL, by_effort, seeds
+from support.effort import by_effort, seeds
 
 QUIET = Progress(lambda _event, **_fields: None)
 NAMES = "abc"
@@ -205,7 +208,27 @@ def test_copy_equals_a_full_restore(seed: int, monkeypatch: pytest.MonkeyPatch) 
             assert_equals_full_restore(copier_of(objects, manifest, target), rng)
 
 
-@pytest.mark.skipif(IS_SMALL, reason="it needs the longer histories")
+@pytest.mark.slow
+@pytest.mark.parametrize("corpus", ALL, ids=str)
+def test_copy_from_the_store_of_each_version_equals_a_full_restore(
+    corpus: Corpus, tmp_path: Path
+) -> None:
+    data = corpus.unpack("data", tmp_path)
+    compared = 0
+    for folder in (data / "stores").iterdir():
+        has_key = is_encrypted(memoryview(next(folder.rglob(MANIFEST)).read_bytes()))
+        store = EncryptedStore(FolderObjectStore(folder), data / "keys" if has_key else None)
+        for timeline in read_catalog(store).timelines:
+            objects = Subfolder(store, timeline.subfolder)
+            for backup in timeline.backups:
+                copier = copier_of(objects, backup.manifest, Target(index=backup.last_index))
+                assert_equals_full_restore(copier, Random(0))
+                compared += 1
+
+    assert compared
+
+
+@pytest.mark.slow
 def test_random_histories_have_every_kind_of_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(build_parts, "PART_ENTRIES_MAX", 30)
     site = RecordedSite()
@@ -344,11 +367,11 @@ def test_definitions_on_other_paths_are_copied() -> None:
         assert find_database(copy.reader, f"{SHOP}/eu")
 
 
-@pytest.mark.parametrize("is_encrypted", [False, True])
-def test_damage_is_detected_in_each_object_that_is_used(is_encrypted: bool, tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_key", [False, True])
+def test_damage_is_detected_in_each_object_that_is_used(has_key: bool, tmp_path: Path) -> None:
     (tmp_path / "current").write_text("1a" * 32)
     objects = MemoryObjects()
-    copier = small_store(EncryptedStore(objects, tmp_path if is_encrypted else None))
+    copier = small_store(EncryptedStore(objects, tmp_path if has_key else None))
     objects.reads.clear()
     expected = copied(copier, SHOP)
     used = set(objects.reads)
