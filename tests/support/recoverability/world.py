@@ -32,7 +32,7 @@ from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.progress import Progress
 from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.backup.verify import discard
-from faunadb.cli.backup import commands, find_cluster, restore, run, runner, selection
+from faunadb.cli.backup import commands, find_cluster, restore, run, runner, selection, settings
 from faunadb.errors import Corrupt
 from faunadb.raft.entries import Entry
 from support.k8s.fake_archiver import ArchivedCluster
@@ -187,6 +187,7 @@ class World(ArchivedCluster):
             mock.patch.multiple(restore, run_command=run_work),
             mock.patch.multiple(find_cluster, run_command=run_work),
             mock.patch.multiple(selection, fail=fail),
+            mock.patch.multiple(settings, fail=fail),
             mock.patch.multiple(runner, fail=fail, open_store=lambda *_: store),
         ):
             command.main(["--store=s3://backups", *args], standalone_mode=False)

@@ -14,9 +14,8 @@ import asyncio
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Coroutine
-from pathlib import Path
-from typing import Any
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 import msgspec
 from aiohttp import web
@@ -25,60 +24,47 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from faunadb.backup.archive.archive_retention import trim_periodically
 from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
 from faunadb.backup.archive.log_source import LogSource
-from faunadb.backup.encrypted_store import EncryptedStore, root_name_of, store_health
-from faunadb.backup.manifest import MIB, check_cluster_id
+from faunadb.backup.encrypted_store import store_health
+from faunadb.backup.manifest import MIB
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
-from faunadb.backup.stores.cloud_store import open_store
-from faunadb.backup.stores.object_store import InvalidStoreConfig, ObjectStore, StoreFailed
+from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
+from faunadb.cli.backup.runner import open_objects
+from faunadb.cli.backup.settings import (
+    ArchiveSettings,
+    LogCopySettings,
+    ReplaySettings,
+    Values,
+    parse_settings,
+)
 from faunadb.net.http_listener import HttpLimits, HttpListener
-from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
+from faunadb.server.process.exit_codes import IO_ERROR, fail, primary_exception
 from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import configure_malloc, trim_heap_periodically
-from faunadb.server.settings import Address
 
 FINAL_FLUSH_TIMEOUT_S = 5.0  # shorter than the pod's termination grace period
+_Copy = TypeVar("_Copy", bound=LogCopySettings)
 
 
-def run_archive(options: dict[str, Any]) -> None:
+def run_archive(values: Values) -> None:
     """Archive the log until SIGTERM or SIGINT. Exit with an error code if archiving cannot run."""
-    try:
-        options["listen"] = Address.parse(options["listen"])
-    except ValueError as error:
-        fail(USAGE, "usage", str(error))
+    options = parse_settings(ArchiveSettings, values)
     _run(options, _archive)
 
 
-def run_replay(options: dict[str, Any]) -> None:
+def run_replay(values: Values) -> None:
     """Replay an archive until SIGTERM or SIGINT. Exit with an error code if that cannot run."""
+    options = parse_settings(ReplaySettings, values)
     _run(options, _replay)
 
 
-def _run(
-    options: dict[str, Any],
-    work: Callable[[dict[str, Any], list[str], ObjectStore], Coroutine[None, None, None]],
-) -> None:
-    members = options["members"]
-    try:
-        options["cluster_id"] = check_cluster_id(options["cluster_id"])
-        if options.get("from_cluster_id"):
-            options["from_cluster_id"] = check_cluster_id(options["from_cluster_id"])
-        root_name, logger = root_name_of(options["store"]), Logger(options["log_format"], "store")
-        store = open_store(
-            options["store"], options["credentials_dir"], options["store_ca_file"], logger.event
-        )
-        objects = EncryptedStore(store, options["encryption_key_dir"], root_name, logger.event)
-    except (InvalidStoreConfig, ValueError) as error:
-        fail(USAGE, "usage", str(error))
-    except OSError as error:
-        fail(IO_ERROR, "io", str(error))
-    if not members:
-        fail(USAGE, "usage", "--members must list at least one admin API address")
+def _run(options: _Copy, work: Callable[[_Copy, ObjectStore], Awaitable[None]]) -> None:
+    objects = open_objects(options, Logger(options.log_format, "store").event)
     failure: BaseException | None = None
     try:
-        asyncio.run(_with_heap_trimming(work(options, members, objects)))
+        asyncio.run(_with_heap_trimming(work(options, objects)))
     except* OSError as group:
         # exiting here would wrap SystemExit in an exception group
         failure = primary_exception(group)
@@ -105,34 +91,33 @@ def _exit_now() -> None:
     os._exit(0)  # a normal exit would wait for threads that are blocked on the object store
 
 
-async def _replay(options: dict[str, Any], members: list[str], objects: ObjectStore) -> None:
+async def _replay(options: ReplaySettings, objects: ObjectStore) -> None:
     _on_stop_signal(_exit_now)
-    own_id = options["cluster_id"]
-    logger = Logger(options["log_format"], "replay")
-    selector = SourceSelector(own_id, options["from_cluster"], options["from_cluster_id"])
-    async with LogSource(members, options["tls_dir"], own_id) as link:
-        await Replayer(objects, link, selector, options["delay"], logger.event).run()
+    own_id = options.cluster_id
+    logger = Logger(options.log_format, "replay")
+    selector = SourceSelector(own_id, options.from_cluster, options.from_cluster_id)
+    async with LogSource(options.members, options.tls_dir, own_id) as link:
+        await Replayer(objects, link, selector, options.delay, logger.event).run()
 
 
-async def _archive(options: dict[str, Any], members: list[str], objects: ObjectStore) -> None:
+async def _archive(options: ArchiveSettings, objects: ObjectStore) -> None:
     stopped = asyncio.Event()
-    listen = options["listen"]
+    listen = options.listen
     _on_stop_signal(stopped.set)
-    limits = ArchiveLimits(options["segment_mib"] * MIB, options["flush_interval"])
-    logger = Logger(options["log_format"], "archive")
-    tls_dir: Path = options["tls_dir"]
-    async with LogSource(members, tls_dir, options["cluster_id"]) as source:
-        salt = os.urandom(16) if options["encryption_key_dir"] else b""
+    limits = ArchiveLimits(options.segment_mib * MIB, options.flush_interval)
+    logger = Logger(options.log_format, "archive")
+    async with LogSource(options.members, options.tls_dir, options.cluster_id) as source:
+        salt = os.urandom(16) if options.encryption_key_dir else b""
         archive = Archiver(
-            options["cluster_id"],
+            options.cluster_id,
             objects,
             source,
             limits,
             logger.event,
             salt=salt,
-            cluster=options["cluster_name"],
+            cluster=options.cluster_name,
         )
-        checker = StoreChecker(objects, archive.status, archives=not options["check_only"])
+        checker = StoreChecker(objects, archive.status, archives=not options.check_only)
         if checker.archives:
             source.archived = lambda: _position(archive)
         listener = HttpListener(_status_application(archive, checker, objects), HttpLimits())
@@ -145,7 +130,7 @@ async def _archive(options: dict[str, Any], members: list[str], objects: ObjectS
                 )
                 check_task = group.create_task(checker.run())
                 retention_task = group.create_task(
-                    _apply_retention(archive, objects, options["cluster_id"], logger)
+                    _apply_retention(archive, objects, options.cluster_id, logger)
                 )
                 await stopped.wait()
                 archive_task.cancel()

@@ -237,6 +237,7 @@ def backup() -> None:
 )
 @click.option(
     "--verify-archive-until",
+    "verify_archive_until_us",
     metavar="TIME",
     help="Afterwards, verify the log archive since the last two backups, and stop at this RFC 3339 "
     "time at the latest. The result reports the outcome, which never fails the backup.",
@@ -430,6 +431,7 @@ def restore(**options: Any) -> None:
 )
 @click.option(
     "--move-at",
+    "move_at_us",
     metavar="RFC3339",
     help="Move a read-only database with this mode_ts: wait until the store has all of its writes, "
     "for at most --retry-for, and keep its audiences.",

@@ -1,7 +1,5 @@
 """The command `faunadb backup find-cluster`, which searches a store for a cluster's name."""
 
-from typing import Any
-
 from faunadb.backup import replay
 from faunadb.backup.archive_format import TargetUnreachable, describe_refused
 from faunadb.backup.catalog import Catalog, read_catalog
@@ -12,16 +10,17 @@ from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes, folders_of
 from faunadb.cli.backup.runner import require_manifest, run_command, without_keys
 from faunadb.cli.backup.selection import select_readable
+from faunadb.cli.backup.settings import FindSettings, StoreSettings, Values, parse_settings
 from faunadb.cli.results import FoundSource, SearchResult
 from faunadb.errors import Corrupt
 from faunadb.model.role import Role, newest
 from faunadb.model.times import format_micros
 
 
-def run_find_cluster(options: dict[str, Any]) -> None:
+def run_find_cluster(values: Values) -> None:
     """Run `faunadb backup find-cluster` and exit."""
-
-    name = options["cluster"]
+    options = parse_settings(FindSettings, values)
+    name = options.cluster
 
     def find_role(context: BackupContext) -> SearchResult:
         role = role_of_name(context, options, name)
@@ -35,9 +34,9 @@ def run_find_cluster(options: dict[str, Any]) -> None:
         if not namesakes.timelines:
             return SearchResult("absent")
         found = describe_namesakes(namesakes)
-        if not options["for_restore"]:
+        if not options.for_restore:
             return SearchResult("found", found)
-        if active := find_active(keyless, namesakes, options["watch"]):
+        if active := find_active(keyless, namesakes, options.watch):
             return SearchResult("archiving", f"{found}; {active.folder} is still archiving")
         try:
             query = RestoreQuery(name, accept_data_loss=True)
@@ -48,7 +47,7 @@ def run_find_cluster(options: dict[str, Any]) -> None:
         except (TargetUnreachable, Corrupt) as error:
             return SearchResult("failed", f"{found}, but cannot restore it: {error.detail}")
 
-    run_command("find-cluster", options, find_role if options["role_only"] else find_data)
+    run_command("find-cluster", options, find_role if options.role_only else find_data)
 
 
 def _authenticated(context: BackupContext, namesakes: Catalog, query: RestoreQuery) -> Catalog:
@@ -72,13 +71,13 @@ def _authenticated(context: BackupContext, namesakes: Catalog, query: RestoreQue
     )
 
 
-def role_of_name(context: BackupContext, options: dict[str, Any], name: str) -> Role | None:
+def role_of_name(context: BackupContext, options: StoreSettings, name: str) -> Role | None:
     """Return the newest role of the clusters called `name`, or None if the store has none.
 
     A cluster that only unauthenticated objects give that name can demote, but never promote.
     """
     folders = claimed = folders_of(read_catalog(without_keys(options)), name)
-    if options["encryption_key_dir"]:
+    if options.encryption_key_dir:
         folders = folders_of(read_catalog(context.objects), name)
     roles = (recorded_role(context.objects, [folder]) for folder in claimed - folders)
     demotions = (role for role in roles if not role.is_primary)
@@ -87,7 +86,7 @@ def role_of_name(context: BackupContext, options: dict[str, Any], name: str) -> 
     )
 
 
-def _name_has_moved(options: dict[str, Any], name: str) -> bool:
+def _name_has_moved(options: StoreSettings, name: str) -> bool:
     """Return whether the newest cluster called `name` has changed to another store."""
     objects = without_keys(options)
     folders = [each.folder for each in read_catalog(objects).timelines if each.cluster == name]

@@ -18,19 +18,20 @@ from faunadb.backup.role_records import recorded_role
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.find_cluster import role_of_name
 from faunadb.cli.backup.runner import require_manifest, run_command
-from faunadb.cli.backup.selection import parse_target, restore_query, select_point, source_fields
+from faunadb.cli.backup.selection import restore_query, select_point, source_fields
+from faunadb.cli.backup.settings import RestoreSettings, Values, parse_settings
 from faunadb.cli.results import DryRunResult, RestoredResult
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.model.role import Role, newest
 
 
-def run_restore(options: dict[str, Any]) -> None:
+def run_restore(values: Values) -> None:
     """Run `faunadb backup restore` and exit."""
-    options["target"] = parse_target(options)
+    options = parse_settings(RestoreSettings, values)
 
     def work(context: BackupContext) -> DryRunResult | RestoredResult:
-        if options["dry_run"]:
+        if options.dry_run:
             return _dry_run(context, options)
         return _restore(context, options)
 
@@ -38,7 +39,7 @@ def run_restore(options: dict[str, Any]) -> None:
 
 
 def _restore_options(
-    context: BackupContext, options: dict[str, Any], earlier: RestoreOptions | None
+    context: BackupContext, options: RestoreSettings, earlier: RestoreOptions | None
 ) -> tuple[RestoreOptions, dict[str, Any]]:
     """Return the options of this attempt, and result fields that describe a new selection.
 
@@ -49,7 +50,7 @@ def _restore_options(
     subfolder = ""
     query_text = "" if query is None else json.dumps(query, default=str)
     if query is None:
-        source = options["from_cluster_id"], options["backup_id"], str(options["target"])
+        source = options.from_cluster_id, options.backup_id, str(options.target)
     elif earlier is not None and earlier.query == query_text:
         source = earlier.from_cluster_id, earlier.backup_id, earlier.target
         subfolder = earlier.subfolder
@@ -61,22 +62,22 @@ def _restore_options(
     restore_options = RestoreOptions(
         from_cluster_id=source[0],
         backup_id=source[1],
-        cluster_id=bytes.fromhex(options["cluster_id"]),
-        incarnation=options["incarnation"],
-        member_id=options["member_id"],
-        name=options["name"],
-        min_timestamp_us=options["min_timestamp"],
+        cluster_id=bytes.fromhex(options.cluster_id),
+        incarnation=options.incarnation,
+        member_id=options.member_id,
+        name=options.name,
+        min_timestamp_us=options.min_timestamp,
         target=source[2],
         query=query_text,
         subfolder=subfolder,
-        is_standby=options["standby"],
+        is_standby=options.standby,
     )
     return restore_options, fields
 
 
-def _restore(context: BackupContext, options: dict[str, Any]) -> RestoredResult:
-    options["data_dir"].mkdir(parents=True, exist_ok=True)
-    files = DirectoryFiles(options["data_dir"])
+def _restore(context: BackupContext, options: RestoreSettings) -> RestoredResult:
+    options.data_dir.mkdir(parents=True, exist_ok=True)
+    files = DirectoryFiles(options.data_dir)
     try:
         restore_options, fields = _restore_options(context, options, earlier_attempt(files))
         restorer = Restorer(
@@ -93,7 +94,7 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> RestoredResult:
             return _restore_result(restored, {})
         objects = Subfolder(context.objects, restore_options.subfolder)
         ids = restore_options.from_cluster_id, restore_options.backup_id
-        manifest = require_manifest(objects, *ids, options["manifest_sha256"])
+        manifest = require_manifest(objects, *ids, options.manifest_sha256)
         target = replay.Target.parse(restore_options.target)
         plan = replay.make_plan(objects, manifest, target)
         expired = count_expired(manifest, target)
@@ -116,28 +117,28 @@ def count_expired(backup: manifest.Manifest, target: replay.Target) -> ExpiredDo
     return ExpiredDocuments(backup, target, time.time_ns() // 1000)
 
 
-def _expiry_warnings(expired: ExpiredDocuments, options: dict[str, Any]) -> tuple[str, ...]:
+def _expiry_warnings(expired: ExpiredDocuments, options: RestoreSettings) -> tuple[str, ...]:
     """A standby loses no document, because it reads at the time of the data that it has."""
-    return () if options["standby"] else expired.warnings()
+    return () if options.standby else expired.warnings()
 
 
 def _settle_role(
     context: BackupContext,
-    options: dict[str, Any],
+    options: RestoreSettings,
     backup: manifest.Manifest,
     subfolder: str,
     restored: Role,
 ) -> Role:
     """Return the newest role of the cluster that is rebuilt. Another cluster's role is ignored."""
-    own_id = options["cluster_id"]
-    name = options["cluster_name"]
+    own_id = options.cluster_id
+    name = options.cluster_name
     folder = f"{subfolder}/{backup.cluster_id}".lstrip("/")
     named = Role()
     if backup.cluster_id == own_id:
         # A copy of the volumes has the cluster ID of its original, but a name of its own.
         is_own = not (name and backup.cluster) or name == backup.cluster
         folders = {folder} if is_own else set()
-    elif is_own := bool(name) and name == backup.cluster and options["incarnation"] == 1:
+    elif is_own := bool(name) and name == backup.cluster and options.incarnation == 1:
         folders = {folder}
         named = role_of_name(context, options, name) or Role()
     else:
@@ -147,7 +148,7 @@ def _settle_role(
     return role
 
 
-def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
+def _dry_run(context: BackupContext, options: RestoreSettings) -> DryRunResult:
     """Return the point that a restore would reach, ignoring the data directory.
 
     Reads every object that the restore needs, because the operator stops the members after a dry
@@ -170,9 +171,9 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
     return DryRunResult(
         dry_run=True,
         **source_fields(selected._replace(warnings=warnings)),
-        cluster_id=options["cluster_id"],
-        incarnation=options["incarnation"],
-        member_id=options["member_id"],
+        cluster_id=options.cluster_id,
+        incarnation=options.incarnation,
+        member_id=options.member_id,
         target_index=selected.target.index,
         index=point.index,
         term=point.term,

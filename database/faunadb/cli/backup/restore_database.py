@@ -13,6 +13,7 @@ import secrets
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from posixpath import dirname
 from typing import Any
@@ -33,13 +34,18 @@ from faunadb.backup.database.source import (
     reading_source,
     similar_paths,
 )
-from faunadb.backup.manifest import check_cluster_id
 from faunadb.backup.progress import LogEvent
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.restore import count_expired
 from faunadb.cli.backup.runner import require_manifest, run_command
-from faunadb.cli.backup.selection import parse_target, restore_query, select_listed, select_point
+from faunadb.cli.backup.selection import restore_query, select_listed, select_point
+from faunadb.cli.backup.settings import (
+    DatabaseRestoreSettings,
+    LoadSettings,
+    Values,
+    parse_settings,
+)
 from faunadb.cli.results import AbandonResult, DatabaseRestoreResult
 from faunadb.disk.ports import BulkReader
 from faunadb.errors import Corrupt
@@ -57,11 +63,10 @@ from faunadb.model.loads import (
 )
 from faunadb.model.times import format_micros
 from faunadb.model.values import Time
-from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, finish
+from faunadb.server.process.exit_codes import IO_ERROR, fail, finish
 from faunadb.server.process.log import Logger
 from faunadb.state_machine import describe
 
-Options = dict[str, Any]
 RETRY_PAUSE_S = 0.05
 RETRY_PAUSE_MAX_S = 2.0
 _OLD_LEADER = "the leader cannot restore a database; complete the upgrade of all members first"
@@ -116,29 +121,26 @@ class _Leader:
 
 
 @contextmanager
-def _connect(options: Options, log: LogEvent) -> Iterator[_Leader]:
+def _connect(options: LoadSettings, log: LogEvent) -> Iterator[_Leader]:
     """Yield the target's leader, and exit if a step fails."""
-    link = LogSource(options["members"], options["tls_dir"], options["cluster_id"])
+    link = LogSource(options.members, options.tls_dir, options.cluster_id)
     with asyncio.Runner() as runner:
         try:
-            yield _Leader(runner, link, options["retry_s"], log)
+            yield _Leader(runner, link, options.retry_s, log)
         except LoadRefused as refused:
             fail(1, refused.reason, refused.detail, is_permanent=True)
         except MemberFailed as error:
-            advice = f"to continue, run the command with --operation-id {options['operation_id']}"
+            advice = f"to continue, run the command with --operation-id {options.operation_id}"
             fail(IO_ERROR, "no_member", f"{error}; {advice}")
         finally:
             runner.run(link.aclose())
 
 
-def run_abandon_restore(options: Options) -> None:
+def run_abandon_restore(values: Values) -> None:
     """Run `faunadb backup abandon-restore` and exit."""
-    try:
-        options["cluster_id"] = check_cluster_id(options["cluster_id"])
-    except ValueError as error:
-        fail(USAGE, "usage", str(error))
-    operation = options["operation_id"]
-    with _connect(options, Logger(options["log_format"], "abandon-restore").event) as leader:
+    options = parse_settings(LoadSettings, values)
+    operation = options.operation_id
+    with _connect(options, Logger(options.log_format, "abandon-restore").event) as leader:
         load = leader.send(Abandon(operation))
     if load is None:
         finish(AbandonResult(operation, "absent"))
@@ -146,43 +148,38 @@ def run_abandon_restore(options: Options) -> None:
         finish(AbandonResult(operation, "published" if load.is_published else "abandoned"))
 
 
-def run_restore_database(options: Options) -> None:
+def run_restore_database(values: Values) -> None:
     """Run `faunadb backup restore-database` and exit."""
-    _complete_options(options)
+    options = _with_defaults(parse_settings(DatabaseRestoreSettings, values))
 
     def work(context: BackupContext) -> DatabaseRestoreResult:
-        context.progress.note("restore_started", operation_id=options["operation_id"])
+        context.progress.note("restore_started", operation_id=options.operation_id)
         with _connect(options, context.progress.note) as leader:
             return _restore(context, options, leader)
 
     run_command("restore-database", options, work)
 
 
-def _complete_options(options: Options) -> None:
-    """Add the defaults that depend on other options. Exit if the options contradict each other."""
-    options |= {"standby": False, "delay": 0}
-    options["target"] = parse_target(options)
-    options["database"] = options["database"] or options["from_database"]
-    options["operation_id"] = options["operation_id"] or secrets.token_hex(8)
-    if options["keep_as"] and not options["replace"]:
-        fail(USAGE, "usage", "--keep-as requires --replace")
-    if options["move_at"]:
-        if options["target_time"] or options["target_index"] or options["backup_id"]:
-            fail(USAGE, "usage", "--move-at selects the point, so it takes no target or backup")
-        try:
-            options["move_at"] = replay.parse_time(options["move_at"])
-        except ValueError as error:
-            fail(USAGE, "usage", str(error))
-        options["accept_data_loss"] = True  # The later writes belong to other databases.
+def _with_defaults(options: DatabaseRestoreSettings) -> DatabaseRestoreSettings:
+    """Add the defaults that are random or depend on other options."""
+    return replace(
+        options,
+        database=options.database or options.from_database,
+        operation_id=options.operation_id or secrets.token_hex(8),
+        # In a move, the later writes belong to other databases.
+        accept_data_loss=options.accept_data_loss or bool(options.move_at_us),
+    )
 
 
-def _restore(context: BackupContext, options: Options, leader: _Leader) -> DatabaseRestoreResult:
-    earlier = leader.send(Status(options["operation_id"]))
+def _restore(
+    context: BackupContext, options: DatabaseRestoreSettings, leader: _Leader
+) -> DatabaseRestoreResult:
+    earlier = leader.send(Status(options.operation_id))
     if earlier is not None and not _is_repetition(context, earlier, options):
         raise conflict(earlier)
     if earlier is not None and earlier.is_published:
-        return DatabaseRestoreResult.of(earlier, dry_run=options["dry_run"], already_published=True)
-    if earlier is not None and options["move_at"]:  # The source may have been reopened meanwhile.
+        return DatabaseRestoreResult.of(earlier, dry_run=options.dry_run, already_published=True)
+    if earlier is not None and options.move_at_us:  # The source may have been reopened meanwhile.
         with _requested_copy(context, options) as (_, copy), reading_source():
             _checked_source(copy.reader, options)
     source = (
@@ -193,26 +190,26 @@ def _restore(context: BackupContext, options: Options, leader: _Leader) -> Datab
     with source as (point, copy):
         with reading_source():
             tree, plan = _plan(context, options, point, copy, earlier)
-        if options["dry_run"]:
+        if options.dry_run:
             load = leader.send(Begin(plan, is_dry_run=True))
         else:
             _load(context, leader, tree, plan, is_resumed=earlier is not None)
-            load = leader.send(Status(options["operation_id"]))  # It has the publication's time.
-            context.progress.stage("database_published", database=options["database"])
+            load = leader.send(Status(options.operation_id))  # It has the publication's time.
+            context.progress.stage("database_published", database=options.database)
     if load is None:
         raise MemberFailed("the target cluster has been restored to a time before the operation")
-    return DatabaseRestoreResult.of(load, dry_run=options["dry_run"], already_published=False)
+    return DatabaseRestoreResult.of(load, dry_run=options.dry_run, already_published=False)
 
 
-def _is_repetition(context: BackupContext, earlier: Load, options: Options) -> bool:
+def _is_repetition(context: BackupContext, earlier: Load, options: DatabaseRestoreSettings) -> bool:
     """Return whether the options describe the paths, source and point of an earlier attempt."""
     origin = earlier.origin
     return (
-        (origin.database, earlier.database) == (options["from_database"], options["database"])
-        and options["from_cluster_id"] in ("", origin.cluster_id)
-        and options["backup_id"] in ("", origin.backup_id)
+        (origin.database, earlier.database) == (options.from_database, options.database)
+        and options.from_cluster_id in ("", origin.cluster_id)
+        and options.backup_id in ("", origin.backup_id)
         and _matches_timeline(origin, restore_query(options))
-        and (options["move_at"] or 0) <= origin.txn_ts
+        and (options.move_at_us or 0) <= origin.txn_ts
         and _is_same_point(context, origin, options)
     )
 
@@ -226,8 +223,10 @@ def _matches_timeline(origin: Origin, query: RestoreQuery | None) -> bool:
     return has_name and query.incarnation in (0, origin.incarnation)
 
 
-def _is_same_point(context: BackupContext, origin: Origin, options: Options) -> bool:
-    requested: replay.Target = options["target"]
+def _is_same_point(
+    context: BackupContext, origin: Origin, options: DatabaseRestoreSettings
+) -> bool:
+    requested = options.target
     recorded = replay.Target.parse(origin.target)
     if requested in (replay.Target(), recorded):
         return True
@@ -259,9 +258,9 @@ def _load(
         raise
 
 
-def _wait_for_archive(context: BackupContext, options: Options) -> None:
-    give_up_s = time.monotonic() + options["retry_s"]
-    if mode_us := options["move_at"]:
+def _wait_for_archive(context: BackupContext, options: DatabaseRestoreSettings) -> None:
+    give_up_s = time.monotonic() + options.retry_s
+    if mode_us := options.move_at_us:
         context.progress.stage("wait_for_archive", until=format_micros(mode_us))
     while mode_us and (last_us := _latest_us(context, options)) < mode_us:
         if time.monotonic() >= give_up_s:
@@ -274,7 +273,7 @@ def _wait_for_archive(context: BackupContext, options: Options) -> None:
         time.sleep(RETRY_PAUSE_MAX_S)
 
 
-def _latest_us(context: BackupContext, options: Options) -> int:
+def _latest_us(context: BackupContext, options: DatabaseRestoreSettings) -> int:
     """Return the time of the last transaction that a restore of the latest point would have."""
     query = restore_query(options)
     assert query is not None, "a move names no backup"
@@ -292,7 +291,7 @@ def _point_of(context: BackupContext, origin: Origin) -> RestorePoint:
 
 @contextmanager
 def _requested_copy(
-    context: BackupContext, options: Options
+    context: BackupContext, options: DatabaseRestoreSettings
 ) -> Iterator[tuple[RestorePoint, Copy]]:
     """Yield the point that the options select, and a copy of the database at that point.
 
@@ -311,41 +310,41 @@ def _requested_copy(
 
 @contextmanager
 def _copy_at(
-    context: BackupContext, point: RestorePoint, options: Options
+    context: BackupContext, point: RestorePoint, options: DatabaseRestoreSettings
 ) -> Iterator[tuple[RestorePoint, Copy]]:
     """Yield `point`, and a copy of the database at that point."""
     objects = Subfolder(context.objects, point.subfolder)
     plan = replay.make_plan(objects, point.manifest, point.target)
     begin_count = partial(count_expired, point.manifest, point.target)
-    copier = Copier(objects, plan, options["scratch_dir"], context.progress, begin_count)
-    with copier.database(options["from_database"], list(options["expect_source"])) as copy:
+    copier = Copier(objects, plan, options.scratch_dir, context.progress, begin_count)
+    with copier.database(options.from_database, list(options.expect_source)) as copy:
         yield point, copy
 
 
 def _plan(
     context: BackupContext,
-    options: Options,
+    options: DatabaseRestoreSettings,
     point: RestorePoint,
     copy: Copy,
     earlier: Load | None,
 ) -> tuple[SourceTree, Plan]:
-    path = options["from_database"]
+    path = options.from_database
     reader, expired = copy
     record = describe(reader)
     number, fields = _checked_source(reader, options)
     manifest = point.manifest
     warnings = point.warnings + expired.warnings(number)
-    is_same_cluster = manifest.cluster_id == options["cluster_id"]
-    keeps_parent = is_same_cluster and dirname(path) == dirname(options["database"])
-    inherits_data = not options["replace"] and "data" not in options["settings"]
+    is_same_cluster = manifest.cluster_id == options.cluster_id
+    keeps_parent = is_same_cluster and dirname(path) == dirname(options.database)
+    inherits_data = not options.replace and "data" not in options.settings
     if inherits_data and not keeps_parent and (detached := detach_references(fields)) != fields:
         fields = detached
         warnings += (_DETACHED,)
     context.progress.stage("measure_database")
     tree = SourceTree(reader, number, fields)
     size_bytes, volume_bytes = tree.measure()
-    keeps_audiences = options["keep_audiences"]
-    takes_its_place = options["move_at"] or (is_same_cluster and options["database"] == path)
+    keeps_audiences = options.keep_audiences
+    takes_its_place = options.move_at_us or (is_same_cluster and options.database == path)
     if keeps_audiences is None and takes_its_place:
         keeps_audiences = True
     if keeps_audiences and not is_same_cluster and (issuers := tree.bound_issuers()):
@@ -366,23 +365,25 @@ def _plan(
         warnings=warnings,
     )
     target = Target(
-        operation=options["operation_id"],
-        database=options["database"],
-        replace=options["replace"],
-        keep_as=options["keep_as"],
-        settings=options["settings"],
-        expected=options["expect_target"],
+        operation=options.operation_id,
+        database=options.database,
+        replace=options.replace,
+        keep_as=options.keep_as,
+        settings=options.settings,
+        expected=options.expect_target,
         keeps_audiences=keeps_audiences,
-        moved_at=options["move_at"] or 0,
+        moved_at=options.move_at_us or 0,
     )
     plan = Plan(target, earlier.origin if earlier else origin, tree.databases, volume_bytes)
     msgspec.msgpack.decode(msgspec.msgpack.encode(plan.origin), type=Origin)  # It may be forged.
     return tree, plan
 
 
-def _checked_source(reader: BulkReader, options: Options) -> tuple[int, dict[str, Any]]:
+def _checked_source(
+    reader: BulkReader, options: DatabaseRestoreSettings
+) -> tuple[int, dict[str, Any]]:
     """Return the result of `find_database` for the source. Raises `TargetUnreachable`."""
-    path = options["from_database"]
+    path = options.from_database
     when = format_micros(describe(reader).last_ts)
     source = find_database(reader, path)
     if source is None:
@@ -393,7 +394,7 @@ def _checked_source(reader: BulkReader, options: Options) -> tuple[int, dict[str
             f"the source has no database {path} at {when}, and {found_instead}; give the whole "
             "path from the root, or choose a time at which the database existed",
         )
-    for other, expected in options["expect_source"].items():
+    for other, expected in options.expect_source.items():
         found = find_database(reader, other)
         if (actual := part_like(found and found[1], expected)) != expected:
             raise TargetUnreachable(
@@ -402,7 +403,7 @@ def _checked_source(reader: BulkReader, options: Options) -> tuple[int, dict[str
                 f"{f'has {actual}' if found else 'does not exist'}; check the path and the time",
             )
     fields = source[1]
-    mode_us = options["move_at"]
+    mode_us = options.move_at_us
     if mode_us and not (fields.get("mode") and fields["mode_ts"] == Time.from_micros(mode_us)):
         raise TargetUnreachable(
             "source_mismatch",

@@ -9,10 +9,9 @@ import threading
 import time
 from typing import Any
 
-import msgspec
 from msgspec.structs import replace
 
-from faunadb.backup import manifest, replay, retention, verify
+from faunadb.backup import manifest, retention, verify
 from faunadb.backup.catalog import catalog_of
 from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
 from faunadb.backup.role_records import mark_moved
@@ -20,6 +19,18 @@ from faunadb.backup.snapshot_source import MemberSnapshotSource
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, folder_sizes, prune
 from faunadb.cli.backup.runner import fail_without_backup, require_manifest, run_command
+from faunadb.cli.backup.settings import (
+    ClusterSettings,
+    CreateSettings,
+    DeleteSettings,
+    ExpireSettings,
+    KeepSettings,
+    ListSettings,
+    PruneSettings,
+    Values,
+    VerifySettings,
+    parse_settings,
+)
 from faunadb.cli.backup.verify_archive import Verification
 from faunadb.cli.results import (
     ArchiveVerdict,
@@ -36,43 +47,37 @@ from faunadb.server.process.exit_codes import USAGE, fail, finish
 ARCHIVE_DETAIL_CHARS_MAX = 1500  # the result must fit in a container's termination message
 
 
-def run_backup(options: dict[str, Any]) -> None:
+def run_backup(values: Values) -> None:
     """Run `faunadb backup create` and exit."""
-    until = options["verify_archive_until"]
-    try:
-        until_s = replay.parse_time(until) / 1e6 if until else None
-    except ValueError as error:
-        fail(USAGE, "usage", str(error))
-    try:
-        policy = msgspec.json.decode(options["retention"] or "null", type=manifest.Retention | None)
-    except msgspec.DecodeError as error:
-        fail(USAGE, "usage", f"--retention is not a valid policy: {error}")
+    options = parse_settings(CreateSettings, values)
+    until_us = options.verify_archive_until_us
+    until_s = None if until_us is None else until_us / 1e6
 
     def work(context: BackupContext) -> BackupResult:
         source = MemberSnapshotSource(
-            members=tuple(options["members"]),
-            tls_dir=options["tls_dir"],
-            cluster_id=options["cluster_id"],
-            prefer=options["prefer"],
+            members=tuple(options.members),
+            tls_dir=options.tls_dir,
+            cluster_id=options.cluster_id,
+            prefer=options.prefer,
         )
         backup_options = BackupOptions(
-            cluster_id=options["cluster_id"],
-            backup_id=options["backup_id"],
-            verify=options["verify"],
-            scratch_dir=options["scratch_dir"],
+            cluster_id=options.cluster_id,
+            backup_id=options.backup_id,
+            verify=options.verify,
+            scratch_dir=options.scratch_dir,
             source=source,
-            cluster=options["cluster_name"],
-            retention=policy,
-            keep=options["keep"],
+            cluster=options.cluster_name,
+            retention=options.retention,
+            keep=options.keep,
         )
-        ids = options["cluster_id"], options["backup_id"]
+        ids = options.cluster_id, options.backup_id
         is_retry = until_s is not None and verify.find_manifest(context.objects, *ids) is not None
         result = BackupResult.of(make_backup(backup_options, context), backup_options.verify)
         if until_s is None:
             return result
         if is_retry:  # the check may be what ended the earlier attempt
             return _with_verdict(result, "Incomplete", "an earlier attempt took the backup")
-        verification = Verification(context, ids[0], options["scratch_dir"], uses_markers=True)
+        verification = Verification(context, ids[0], options.scratch_dir, uses_markers=True)
         return _check_archive(result, verification, until_s - time.time())
 
     run_command("backup", options, work)
@@ -105,25 +110,27 @@ def _with_verdict(result: BackupResult, verdict: ArchiveVerdict, detail: str) ->
     return replace(result, archive=verdict, archive_detail=detail[:ARCHIVE_DETAIL_CHARS_MAX])
 
 
-def run_list_backups(options: dict[str, Any]) -> None:
+def run_list_backups(values: Values) -> None:
     """Run `faunadb backup list` and exit."""
+    options = parse_settings(ListSettings, values)
 
     def work(context: BackupContext) -> dict[str, Any]:
         listed = list(context.objects.list(""))
         catalog = catalog_of(context.objects, listed)
-        return catalog_json(catalog, folder_sizes(listed), options["cluster"])
+        return catalog_json(catalog, folder_sizes(listed), options.cluster)
 
     def print_tables(listing: dict[str, Any]) -> None:
         sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))
 
-    run_command("list", options, work, finish if options["output"] == "json" else print_tables)
+    run_command("list", options, work, finish if options.output == "json" else print_tables)
 
 
-def run_verify(options: dict[str, Any]) -> None:
+def run_verify(values: Values) -> None:
     """Run `faunadb backup verify` and exit."""
+    options = parse_settings(VerifySettings, values)
 
     def work(context: BackupContext) -> BackupResult:
-        verification = Verification(context, options["cluster_id"], options["scratch_dir"])
+        verification = Verification(context, options.cluster_id, options.scratch_dir)
         try:
             return _verify_with_consequences(context, verification, options)
         except OSError as error:
@@ -137,25 +144,25 @@ def run_verify(options: dict[str, Any]) -> None:
 
 
 def _verify_with_consequences(
-    context: BackupContext, verification: Verification, options: dict[str, Any]
+    context: BackupContext, verification: Verification, options: VerifySettings
 ) -> BackupResult:
     """Like `_verify`, and add to its error what can still be restored."""
     try:
         return _verify(context, verification, options)
     except Corrupt as error:
-        if verify.is_damage(error) and not options["skip_archive"]:
+        if verify.is_damage(error) and not options.skip_archive:
             verification.read_everything()
         error.detail = "; ".join([error.detail, *verification.consequences()])
         raise
 
 
 def _verify(
-    context: BackupContext, verification: Verification, options: dict[str, Any]
+    context: BackupContext, verification: Verification, options: VerifySettings
 ) -> BackupResult:
     """Make the checks that the options ask for. Raises `Corrupt` if one of them fails."""
-    manifest = require_manifest(context.objects, options["cluster_id"], options["backup_id"])
-    mode: Verify = "restore" if options["restore"] else "checksum"
-    checks_archive = options["restore"] and not options["skip_archive"]
+    manifest = require_manifest(context.objects, options.cluster_id, options.backup_id)
+    mode: Verify = "restore" if options.restore else "checksum"
+    checks_archive = options.restore and not options.skip_archive
     damage = verification.check_backup(manifest, mode)
     found = verification.check_archive(manifest) if checks_archive else None
     if damage is not None:
@@ -171,19 +178,20 @@ def _verify(
     )
 
 
-def run_delete_backup(options: dict[str, Any]) -> None:
+def run_delete_backup(values: Values) -> None:
     """Run `faunadb backup delete` and exit."""
+    options = parse_settings(DeleteSettings, values)
 
     def work(context: BackupContext) -> DeletionResult:
         objects = context.objects
-        ids = (options["cluster_id"], options["backup_id"])
+        ids = (options.cluster_id, options.backup_id)
         names = verify.object_names(objects, *ids)
         is_complete = manifest.MANIFEST in names
-        if options["only_incomplete"]:
+        if options.only_incomplete:
             return DeletionResult(
                 *ids, 0 if is_complete else verify.discard_unfinished(objects, *ids)
             )
-        if is_complete and manifest.KEEP in names and not options["ignore_keep"]:
+        if is_complete and manifest.KEEP in names and not options.ignore_keep:
             why = f"backup {ids[1]} is kept; to delete it anyway, pass --ignore-keep"
             fail(1, "kept", why, is_permanent=True)
         return DeletionResult(*ids, verify.discard(objects, *ids))
@@ -191,25 +199,27 @@ def run_delete_backup(options: dict[str, Any]) -> None:
     run_command("delete", options, work)
 
 
-def run_keep_backup(options: dict[str, Any]) -> None:
+def run_keep_backup(values: Values) -> None:
     """Run `faunadb backup keep` and exit."""
+    options = parse_settings(KeepSettings, values)
 
     def work(context: BackupContext) -> KeepResult:
-        ids = (options["cluster_id"], options["backup_id"])
-        kept = not options["release"]
+        ids = (options.cluster_id, options.backup_id)
+        kept = not options.release
         if kept and manifest.MANIFEST not in verify.object_names(context.objects, *ids):
             fail_without_backup(*ids)
         retention.set_kept(context.objects, *ids, kept=kept)
-        return KeepResult(options["backup_id"], kept)
+        return KeepResult(options.backup_id, kept)
 
     run_command("keep", options, work)
 
 
-def run_mark_moved(options: dict[str, Any]) -> None:
+def run_mark_moved(values: Values) -> None:
     """Run `faunadb backup mark-moved` and exit."""
+    options = parse_settings(ClusterSettings, values)
 
     def work(context: BackupContext) -> MoveResult:
-        cluster_id = options["cluster_id"]
+        cluster_id = options.cluster_id
         if any(context.objects.list(cluster_id)):
             mark_moved(context.objects, cluster_id)
         return MoveResult(cluster_id)
@@ -217,12 +227,13 @@ def run_mark_moved(options: dict[str, Any]) -> None:
     run_command("mark-moved", options, work)
 
 
-def run_expire_backups(options: dict[str, Any]) -> None:
+def run_expire_backups(values: Values) -> None:
     """Run `faunadb backup expire` and exit."""
+    options = parse_settings(ExpireSettings, values)
 
     def work(context: BackupContext) -> ExpiryResult:
         marked, deleted = retention.expire(
-            context.objects, options["cluster_id"], frozenset(options["spare"]), time.time()
+            context.objects, options.cluster_id, frozenset(options.spare), time.time()
         )
         context.progress.stage("backups_expired", marked=marked, deleted=deleted)
         return ExpiryResult(len(marked), len(deleted))
@@ -230,15 +241,16 @@ def run_expire_backups(options: dict[str, Any]) -> None:
     run_command("expire", options, work)
 
 
-def run_prune_backups(options: dict[str, Any]) -> None:
+def run_prune_backups(values: Values) -> None:
     """Run `faunadb backup prune` and exit."""
-    folder = options["folder"].lower()
+    options = parse_settings(PruneSettings, values)
+    folder = options.folder.lower()
     if not CLUSTER_FOLDER.fullmatch(folder):
         fail(USAGE, "usage", f"{folder!r} is not a cluster ID as `backup list` shows it")
 
     def work(context: BackupContext) -> PruneResult:
-        after_us = time.time_ns() // 1000 - options["min_idle"] * 1_000_000
-        dry_run = not options["accept_data_loss"]
+        after_us = time.time_ns() // 1000 - options.min_idle * 1_000_000
+        dry_run = not options.accept_data_loss
         return prune(context.objects, folder, active_after_us=after_us, dry_run=dry_run)
 
     run_command("prune", options, work)

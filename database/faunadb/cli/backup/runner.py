@@ -18,6 +18,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, NoReturn, TypeVar
 
 from msgspec import Struct
@@ -33,6 +34,7 @@ from faunadb.backup.space import NotReserved
 from faunadb.backup.stores.cloud_store import open_store
 from faunadb.backup.stores.object_store import InvalidStoreConfig, ObjectStore, StoreFailed
 from faunadb.cli.backup.prune import PruneRefused
+from faunadb.cli.backup.settings import StoreSettings
 from faunadb.disk.files import DirectoryInUse
 from faunadb.disk.stream.outrun import CopyOutrun
 from faunadb.errors import Corrupt
@@ -63,18 +65,18 @@ def fail_without_backup(cluster_id: str, backup_id: str) -> NoReturn:
 
 def run_command(
     command: str,
-    options: dict[str, Any],
+    options: StoreSettings,
     work: Callable[[BackupContext], Result],
     report: Callable[[Result], None] = finish,
 ) -> None:
     """Run `work` with progress logging, map its errors to exit codes, and exit."""
     signal.signal(signal.SIGTERM, _on_sigterm)  # PID 1 in a container has no default handler
-    logger = Logger(options["log_format"], command)
-    objects = _open_store(options, logger.event)
+    logger = Logger(options.log_format, command)
+    objects = open_objects(options, logger.event)
     configure_collector()
     configure_malloc()
     try:
-        with Progress(logger.event, mib_s=options.get("bandwidth_mib_s", 0)) as progress:
+        with Progress(logger.event, mib_s=options.bandwidth_mib_s) as progress:
             result = work(BackupContext(objects, progress, SystemRandom().bytes))
     except Corrupt as error:
         # Another attempt to take a backup copies the data anew, possibly from another member.
@@ -109,25 +111,17 @@ def _on_sigterm(_number: int, _frame: object) -> None:
     fail(IO_ERROR, "stopped", "received SIGTERM before the command finished; run it again")
 
 
-def without_keys(options: dict[str, Any]) -> ObjectStore:
+def without_keys(options: StoreSettings) -> ObjectStore:
     """Open the store so that it shows the names of all clusters, whatever their keys."""
-    logger = Logger(options["log_format"], "store")
-    return _open_store({**options, "encryption_key_dir": None}, logger.event)
+    logger = Logger(options.log_format, "store")
+    return open_objects(replace(options, encryption_key_dir=None), logger.event)
 
 
-def _open_store(options: dict[str, Any], log: Callable[..., None]) -> ObjectStore:
-    """Validate the IDs and open the object store. Exit if an option is invalid."""
+def open_objects(options: StoreSettings, log: Callable[..., None]) -> ObjectStore:
+    """Open the object store. Exit if an option is invalid."""
     try:
-        for name in ("cluster_id", "from_cluster_id"):
-            if name in options and (options[name] or name == "cluster_id"):
-                options[name] = manifest.check_cluster_id(options[name])
-        if "backup_id" in options and (options["backup_id"] or "from_cluster" not in options):
-            manifest.check_backup_id(options["backup_id"])  # only a restore can omit it
-        objects = open_store(
-            options["store"], options["credentials_dir"], options["store_ca_file"], log
-        )
-        key_dir = options.get("encryption_key_dir")
-        return EncryptedStore(objects, key_dir, root_name_of(options["store"]), log)
+        objects = open_store(options.store, options.credentials_dir, options.store_ca_file, log)
+        return EncryptedStore(objects, options.encryption_key_dir, root_name_of(options.store), log)
     except (InvalidStoreConfig, ValueError) as error:
         fail(USAGE, "usage", str(error))
     except OSError as error:

@@ -18,50 +18,33 @@ from faunadb.backup.standby.source import seed_catalog
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import Subfolder, record_damage
 from faunadb.cli.backup.runner import require_manifest
+from faunadb.cli.backup.settings import LATEST, PointSettings
 from faunadb.errors import Corrupt
-from faunadb.server.process.exit_codes import USAGE, fail
+from faunadb.server.process.exit_codes import fail
 
 # Returns the `on_documents` of `verify.read_back` for each point that is tried.
 Inspect = Callable[[RestorePoint], Callable[[list[Pair]], None] | None]
 
-LATEST = "latest"
 
-
-def parse_target(options: dict[str, Any]) -> replay.Target:
-    """Return the target that the options give. Exit if they contradict each other."""
-    index = options["target_index"]
-    time_ = options["target_time"]
-    if index is not None and time_ is not None:
-        fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
-    if options["standby"] and (index is not None or time_ is not None):
-        fail(USAGE, "usage", "--standby takes no target; to stay behind the source, pass --delay")
-    if options["delay"] and not options["standby"]:
-        fail(USAGE, "usage", "--delay requires --standby")
-    try:
-        return replay.Target(index, None if time_ in (None, LATEST) else replay.parse_time(time_))
-    except ValueError as error:
-        fail(USAGE, "usage", str(error))
-
-
-def restore_query(options: dict[str, Any]) -> RestoreQuery | None:
+def restore_query(options: PointSettings) -> RestoreQuery | None:
     """Return what to look up in the catalog, or None if the options identify the point exactly."""
-    if options["from_cluster_id"] and options["backup_id"] and options["target_time"] != LATEST:
+    if options.from_cluster_id and options.backup_id and options.target_time != LATEST:
         return None
     return RestoreQuery(
-        cluster=options["from_cluster"],
-        cluster_id=options["from_cluster_id"],
-        incarnation=options["from_incarnation"],
-        backup_id=options["backup_id"],
-        target=options["target"],
-        replays=not (options["backup_id"] or options["delay"]) or options["target_time"] == LATEST,
-        preferred_cluster=options["prefer_cluster"],
+        cluster=options.from_cluster,
+        cluster_id=options.from_cluster_id,
+        incarnation=options.from_incarnation,
+        backup_id=options.backup_id,
+        target=options.target,
+        replays=not (options.backup_id or options.delay) or options.target_time == LATEST,
+        preferred_cluster=options.prefer_cluster,
         # A standby reports what it cannot reach once it runs.
-        accept_data_loss=options["accept_data_loss"] or options["standby"],
+        accept_data_loss=options.accept_data_loss or options.standby,
     )
 
 
 def select_point(
-    context: BackupContext, options: dict[str, Any], inspect: Inspect = lambda _: None
+    context: BackupContext, options: PointSettings, inspect: Inspect = lambda _: None
 ) -> RestorePoint:
     """Return the target to restore, and the full manifest of a backup that was read back.
 
@@ -74,13 +57,13 @@ def select_point(
         return point
     context.progress.stage("list_backups")
     catalog = read_catalog(context.objects, query.cluster_id)
-    if options["standby"]:
-        until_us = time.time_ns() // 1000 - options["delay"] * 1_000_000
-        catalog = seed_catalog(catalog, options["cluster_id"], until_us if options["delay"] else 0)
-    return select_readable(context, catalog, query, options["manifest_sha256"], inspect)
+    if options.standby:
+        until_us = time.time_ns() // 1000 - options.delay * 1_000_000
+        catalog = seed_catalog(catalog, options.cluster_id, until_us if options.delay else 0)
+    return select_readable(context, catalog, query, options.manifest_sha256, inspect)
 
 
-def select_listed(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
+def select_listed(context: BackupContext, options: PointSettings) -> RestorePoint:
     """Like `select_point`, but read nothing back, so that the point may turn out to be damaged."""
     query = restore_query(options)
     if query is None:
@@ -88,17 +71,17 @@ def select_listed(context: BackupContext, options: dict[str, Any]) -> RestorePoi
     context.progress.stage("list_backups")
     point = select(read_catalog(context.objects, query.cluster_id), query)
     _log_selection(context, point)
-    return point._replace(manifest=_full_manifest(context, point, options["manifest_sha256"]))
+    return point._replace(manifest=_full_manifest(context, point, options.manifest_sha256))
 
 
-def _named_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
-    ids = options["from_cluster_id"], options["backup_id"]
-    found = require_manifest(context.objects, *ids, options["manifest_sha256"])
+def _named_point(context: BackupContext, options: PointSettings) -> RestorePoint:
+    ids = options.from_cluster_id, options.backup_id
+    found = require_manifest(context.objects, *ids, options.manifest_sha256)
     if manifest.EXPIRED in verify.object_names(context.objects, *ids):
         advice = "restore another one, or recover it with faunadb backup keep"
         why = f"backup {ids[1]} has expired and will be deleted; {advice}"
         fail(1, "no_backup", why, is_permanent=True)
-    return RestorePoint(found, options["target"])
+    return RestorePoint(found, options.target)
 
 
 def select_readable(
