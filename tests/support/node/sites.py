@@ -14,8 +14,8 @@ import msgspec
 import pytest
 
 from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
-from faunadb.backup.archive.log_source import LogBatch, MemberFailed, MemberLogStatus, Survey
 from faunadb.backup.archive_format import Incarnation, archive_folder
+from faunadb.backup.member_client import LogBatch, MemberFailed, MemberLogStatus, Survey
 from faunadb.backup.standby.replayer import Replayer
 from faunadb.backup.standby.source import SourceSelector
 from faunadb.backup.stores.object_store import ObjectStore

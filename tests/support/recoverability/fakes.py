@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from faunadb.backup.archive.log_source import LogBatch, LogGone, MemberLogStatus, Survey
 from faunadb.backup.archive_format import Incarnation
+from faunadb.backup.member_client import LogBatch, LogGone, MemberLogStatus, Survey
 from faunadb.backup.progress import Progress
 from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot, Rejection
 from faunadb.backup.stores.object_store import (

@@ -1,1 +1,1 @@
-"""The archiver of the log, its connection to the members, and the retention of the archive."""
+"""The archiver of the log, and the retention of the archive."""

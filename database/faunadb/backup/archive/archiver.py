@@ -33,14 +33,6 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from faunadb.backup.archive.log_source import (
-    LogBatch,
-    LogGone,
-    MemberFailed,
-    MemberLogStatus,
-    Survey,
-    rank_members,
-)
 from faunadb.backup.archive_format import (
     READ_POINT,
     ArchiveListing,
@@ -59,6 +51,14 @@ from faunadb.backup.archive_format import (
 )
 from faunadb.backup.encrypted_store import store_health
 from faunadb.backup.manifest import LOG, MIB
+from faunadb.backup.member_client import (
+    LogBatch,
+    LogGone,
+    MemberFailed,
+    MemberLogStatus,
+    Survey,
+    rank_members,
+)
 from faunadb.backup.replay import authentic_read_point, read_segment
 from faunadb.backup.role_records import mark_returned, record_role
 from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
@@ -119,7 +119,7 @@ class ArchiveLimits(NamedTuple):
 
 
 class MemberLogs(Protocol):
-    """Access to the members' logs. Implemented by `log_source.LogSource`."""
+    """Access to the members' logs. Implemented by `member_client.MemberClient`."""
 
     async def survey(self) -> Survey:
         """Return the status of all known members. Raises OSError."""

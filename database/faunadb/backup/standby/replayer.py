@@ -20,10 +20,10 @@ from typing import Protocol, TypeVar, TypeVarTuple
 from msgspec.structs import replace
 
 from faunadb.backup.archive.archiver import LogEvent
-from faunadb.backup.archive.log_source import MemberFailed
 from faunadb.backup.archive_format import ArchiveListing, segments_covering
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
 from faunadb.backup.encrypted_store import store_health
+from faunadb.backup.member_client import MemberFailed
 from faunadb.backup.role_records import UNREADABLE, recorded_role
 from faunadb.backup.standby.archive_reader import ArchiveReader
 from faunadb.backup.standby.batch import Batch, check_source_level
@@ -69,7 +69,7 @@ T = TypeVar("T")
 
 
 class StandbyLink(Protocol):
-    """The connection to the standby's leader. Implemented by `log_source.LogSource`."""
+    """The connection to the standby's leader. Implemented by `member_client.MemberClient`."""
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
         """Send a request. Raises `MemberFailed`, or `AdminError` if the leader refuses it."""

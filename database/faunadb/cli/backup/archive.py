@@ -23,9 +23,9 @@ from prometheus_client import CONTENT_TYPE_LATEST
 
 from faunadb.backup.archive.archive_retention import trim_periodically
 from faunadb.backup.archive.archiver import ArchiveLimits, Archiver
-from faunadb.backup.archive.log_source import LogSource
 from faunadb.backup.encrypted_store import store_health
 from faunadb.backup.manifest import MIB
+from faunadb.backup.member_client import MemberClient
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
 from faunadb.backup.standby.replayer import Replayer
@@ -96,7 +96,7 @@ async def _replay(options: ReplaySettings, objects: ObjectStore) -> None:
     own_id = options.cluster_id
     logger = Logger(options.log_format, "replay")
     selector = SourceSelector(own_id, options.from_cluster, options.from_cluster_id)
-    async with LogSource(options.members, options.tls_dir, own_id) as link:
+    async with MemberClient(options.members, options.tls_dir, own_id) as link:
         await Replayer(objects, link, selector, options.delay, logger.event).run()
 
 
@@ -106,7 +106,7 @@ async def _archive(options: ArchiveSettings, objects: ObjectStore) -> None:
     _on_stop_signal(stopped.set)
     limits = ArchiveLimits(options.segment_mib * MIB, options.flush_interval)
     logger = Logger(options.log_format, "archive")
-    async with LogSource(options.members, options.tls_dir, options.cluster_id) as source:
+    async with MemberClient(options.members, options.tls_dir, options.cluster_id) as source:
         salt = os.urandom(16) if options.encryption_key_dir else b""
         archive = Archiver(
             options.cluster_id,

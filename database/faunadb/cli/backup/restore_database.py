@@ -21,7 +21,6 @@ from typing import Any
 import msgspec
 
 from faunadb.backup import replay
-from faunadb.backup.archive.log_source import LogSource, MemberFailed
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.create import BackupContext
@@ -34,6 +33,7 @@ from faunadb.backup.database.source import (
     reading_source,
     similar_paths,
 )
+from faunadb.backup.member_client import MemberClient, MemberFailed
 from faunadb.backup.progress import LogEvent
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, is_named, select
 from faunadb.backup.stores.object_store import Subfolder
@@ -80,7 +80,7 @@ class _Leader:
     """The leader of the target cluster. A step is repeated for up to `retry_s`."""
 
     def __init__(
-        self, runner: asyncio.Runner, link: LogSource, retry_s: int, log: LogEvent
+        self, runner: asyncio.Runner, link: MemberClient, retry_s: int, log: LogEvent
     ) -> None:
         self._runner = runner
         self._link = link
@@ -123,7 +123,7 @@ class _Leader:
 @contextmanager
 def _connect(options: LoadSettings, log: LogEvent) -> Iterator[_Leader]:
     """Yield the target's leader, and exit if a step fails."""
-    link = LogSource(options.members, options.tls_dir, options.cluster_id)
+    link = MemberClient(options.members, options.tls_dir, options.cluster_id)
     with asyncio.Runner() as runner:
         try:
             yield _Leader(runner, link, options.retry_s, log)

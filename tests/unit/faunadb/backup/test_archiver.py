@@ -12,14 +12,6 @@ import pytest
 
 from faunadb.backup.archive import archiver
 from faunadb.backup.archive.archiver import READY_LAG_S, ArchiveLimits, Archiver, Lag
-from faunadb.backup.archive.log_source import (
-    LogBatch,
-    LogGone,
-    MemberFailed,
-    MemberLogStatus,
-    Survey,
-    rank_members,
-)
 from faunadb.backup.archive_format import (
     ArchiveListing,
     Incarnation,
@@ -31,6 +23,14 @@ from faunadb.backup.archive_format import (
 )
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.manifest import encode_manifest
+from faunadb.backup.member_client import (
+    LogBatch,
+    LogGone,
+    MemberFailed,
+    MemberLogStatus,
+    Survey,
+    rank_members,
+)
 from faunadb.backup.replay import stored_read_point
 from faunadb.backup.stores.object_store import (
     FolderObjectStore,

@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from click.testing import CliRunner
 
-from faunadb.backup.archive.log_source import LogSource
 from faunadb.backup.database import partial_copy
 from faunadb.backup.manifest import Manifest
+from faunadb.backup.member_client import MemberClient
 from faunadb.backup.space import LIMIT_VARIABLE, RESERVED_VARIABLE
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli.main import commands
@@ -81,7 +81,7 @@ def env(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Env:
     site.cluster.tick()
     monkeypatch.setattr(signal, "signal", lambda *_: None)  # keep the test runner's handlers
     send = AsyncMock(side_effect=lambda step: LoadResponse(site.send(step)))
-    monkeypatch.setattr(LogSource, "load", send)
+    monkeypatch.setattr(MemberClient, "load", send)
     return Env(tmp_path, site, newest)
 
 

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from faunadb.backup.archive.log_source import LogSource
+from faunadb.backup.member_client import MemberClient
 from faunadb.backup.space import RESERVED_VARIABLE
 from faunadb.backup.stores.object_store import FolderObjectStore
 from faunadb.cli import results
@@ -64,7 +64,7 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
 
     origin = Origin("shop", "g1", 3, 4, 500, "shop/orders", CLUSTER_ID, 1, "", "b2", "index 4")
     published = Load("op", "copy", origin, 0, 7, 1, published_ts=9, global_id="g2", audience="a")
-    patch.setattr(LogSource, "load", AsyncMock(return_value=LoadResponse(published)))
+    patch.setattr(MemberClient, "load", AsyncMock(return_value=LoadResponse(published)))
     operation = "--members=m1:1", f"--tls-dir={folder}", BACKUP[0], "--operation-id=op"
     yield "database abandonment", run("abandon-restore", *operation)
     paths = "--from-database=shop", "--database=copy"

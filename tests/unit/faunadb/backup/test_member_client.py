@@ -14,8 +14,8 @@ import pytest
 
 from faunadb.api.admin import AdminServer
 from faunadb.api.ports import LogStream, SnapshotStream
-from faunadb.backup.archive.log_source import LogGone, LogSource, MemberFailed
 from faunadb.backup.archive_format import Incarnation
+from faunadb.backup.member_client import LogGone, MemberClient, MemberFailed
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.model.role import Role
 from faunadb.net.tls import server_context
@@ -142,7 +142,7 @@ async def test_log_is_read_in_batches(start: Start, tls: Path) -> None:
     """A batch has at least the requested size, if available, and names its incarnation."""
     member = FakeMember()
     address = f"127.0.0.1:{await start(member)}"
-    async with LogSource([address], tls / "backup", CLUSTER) as source:
+    async with MemberClient([address], tls / "backup", CLUSTER) as source:
         full = await source.read(address, 7, 1 << 30)
         partial = await source.read(address, 7, 5000)
         empty = await source.read(address, 41, 5000)
@@ -158,7 +158,9 @@ async def test_survey_reports_the_archived_index(
     start: Start, tls: Path, position: tuple[str, int]
 ) -> None:
     member = FakeMember()
-    async with LogSource([f"127.0.0.1:{await start(member)}"], tls / "backup", CLUSTER) as source:
+    async with MemberClient(
+        [f"127.0.0.1:{await start(member)}"], tls / "backup", CLUSTER
+    ) as source:
         source.archived = lambda: position
         await source.survey()
 
@@ -171,7 +173,7 @@ async def test_entry_larger_than_the_batch_size_is_returned(start: Start, tls: P
     large = Entry.make(Term(1), Index(7), EntryKind.DATA, bytes(3_000_000))
     member.block = encode_records([large, *entries(8, 40)])
     address = f"127.0.0.1:{await start(member)}"
-    async with LogSource([address], tls / "backup", CLUSTER) as source:
+    async with MemberClient([address], tls / "backup", CLUSTER) as source:
         batch = await source.read(address, 7, 5000)
 
     assert [large] == batch.entries[:1]
@@ -183,7 +185,7 @@ async def test_read_failures_raise_log_gone_or_member_failed(start: Start, tls: 
     address = f"127.0.0.1:{await start(member)}"
     with socket.create_server(("127.0.0.1", 0)) as listener:
         closed_address = f"127.0.0.1:{listener.getsockname()[1]}"
-    async with LogSource([address], tls / "backup", CLUSTER) as source:
+    async with MemberClient([address], tls / "backup", CLUSTER) as source:
         member.first = 30
         with pytest.raises(LogGone) as caught:
             await source.read(address, 7, 1 << 20)
@@ -205,7 +207,7 @@ async def test_leader_is_discovered_through_a_follower(start: Start, tls: Path) 
     port = await start(follower)
     assert port == await start(leader, "127.0.0.2", port)
     follower.report["leader"] = {"id": 2, "name": "127.0.0.2:7500"}
-    async with LogSource([f"127.0.0.1:{port}"], tls / "backup", CLUSTER) as source:
+    async with MemberClient([f"127.0.0.1:{port}"], tls / "backup", CLUSTER) as source:
         first = await source.survey()
         second = await source.survey()
 
@@ -225,9 +227,9 @@ async def test_members_are_learned_from_the_leader(start: Start, tls: Path) -> N
     leader.configuration = msgspec.structs.replace(
         configuration, voters=peers[:2], learners=peers[2:]
     )
-    async with LogSource(["127.0.0.1"], tls / "backup", CLUSTER) as source:
+    async with MemberClient(["127.0.0.1"], tls / "backup", CLUSTER) as source:
         first = await source.survey()
-    async with LogSource([f"127.0.0.1:{port}"], tls / "backup", CLUSTER) as source:
+    async with MemberClient([f"127.0.0.1:{port}"], tls / "backup", CLUSTER) as source:
         second = await source.survey()
         third = await source.survey()
         other.report["cluster_id"] = "0" * 32
@@ -272,7 +274,7 @@ async def test_leader_is_found_whichever_member_a_shared_name_reaches(
 ) -> None:
     port = await start_behind_service(start, monkeypatch, first, {})
     leader = f"127.0.0.2:{port}"
-    async with LogSource([f"{SERVICE}:{port}"], tls / "backup", CLUSTER) as source:
+    async with MemberClient([f"{SERVICE}:{port}"], tls / "backup", CLUSTER) as source:
         assert leader in (await source.survey()).unreachable, "it may have the entries of a gap"
         survey = await source.survey()
 
@@ -287,7 +289,7 @@ async def test_silent_address_of_a_shared_name_counts_while_there_is_no_leader(
 ) -> None:
     follower = {"role": "follower"}
     port = await start_behind_service(start, monkeypatch, follower, follower)
-    async with LogSource([f"{SERVICE}:{port}"], tls / "backup", CLUSTER) as source:
+    async with MemberClient([f"{SERVICE}:{port}"], tls / "backup", CLUSTER) as source:
         await source.survey()
         survey = await source.survey()
 

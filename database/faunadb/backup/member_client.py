@@ -106,7 +106,7 @@ def rank_members(
     return sorted(members, key=rank)
 
 
-class LogSource:
+class MemberClient:
     """A mutual-TLS client for the members of one cluster. Use it as an async context manager."""
 
     def __init__(self, members: Sequence[str], tls_dir: Path, cluster_id: str) -> None:
