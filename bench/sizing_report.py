@@ -116,20 +116,11 @@ def _times(large: dict[str, Any]) -> Iterator[Row]:
 
 
 def _moves(record: dict[str, Any]) -> Iterator[Row]:
-    yield "Data of a neighbour", "Log since the backup", "CPU time", "Each GiB of log, estimated"
-    documents = f"{record['documents']:,} documents"
-    titles = {
-        "alone": "None",
-        "backup": f"{documents} in the backup",
-        "large_transactions": f"{documents} in the archive, in large transactions",
-        "small_transactions": f"{record['writes']:,} small transactions in the archive",
-    }
-    least_s = min(case["cpu_s"] for case in record["cases"].values())
-    for name, title in titles.items():
-        case = record["cases"][name]
-        mib = case["log_mib"]
-        rate = _duration((case["cpu_s"] - least_s) * 1024 / mib) if mib else "Nothing"
-        yield title, f"{mib} MiB", f"{case['cpu_s']:.2f} s", rate
+    yield "Documents in a transaction", "Tested log", "Transactions", "Each GiB of log, estimated"
+    mib = record["log_mib"]
+    for run in record["runs"]:
+        rate = _duration(run["cpu_s"] * 1024 / mib)
+        yield str(run["documents"]), f"{mib} MiB", f"{run['transactions']:,}", rate
 
 
 def _verification(sizing: dict[str, Any]) -> Iterator[Row]:
