@@ -3,8 +3,9 @@
     make bench NAME=sizing_report
 
 They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member`,
-`bench.scaling`, `bench.two_clusters` and `bench.operator_cost`. A table replaces the one that has
-the same first heading. The data limits are computed by the code that enforces them.
+`bench.scaling`, `bench.two_clusters`, `bench.move_database` and `bench.operator_cost`. A table
+replaces the one that has the same first heading. The data limits are computed by the code that
+enforces them.
 """
 
 import json
@@ -55,6 +56,7 @@ def pages() -> dict[Path, str]:
             list(_bandwidth(sizing)),
             list(_times(large)),
             list(_load(large)),
+            list(_moves(_read("move-database.json"))),
             list(_verification(sizing)),
         ],
         CPU_GUIDE: [
@@ -111,6 +113,14 @@ def _times(large: dict[str, Any]) -> Iterator[Row]:
             scales = (mib / tested_mib if is_proportional else 1 for mib in ESTIMATES.values())
             estimates = (_duration(seconds * scale) for scale in scales)
             yield title, _size(tested_mib), _duration(seconds), *estimates
+
+
+def _moves(record: dict[str, Any]) -> Iterator[Row]:
+    yield "Documents in a transaction", "Tested log", "Transactions", "Each GiB of log, estimated"
+    mib = record["log_mib"]
+    for run in record["runs"]:
+        rate = _duration(run["cpu_s"] * 1024 / mib)
+        yield str(run["documents"]), f"{mib} MiB", f"{run['transactions']:,}", rate
 
 
 def _verification(sizing: dict[str, Any]) -> Iterator[Row]:

@@ -179,7 +179,7 @@ def _scratch_dir_option(command: Any) -> Any:
     return click.option(
         "--scratch-dir",
         type=_DIRECTORY,
-        help="Directory for temporary files. It needs free space for a copy of the cluster's data."
+        help="Directory for temporary files. It needs free space for a copy of the data."
         " Defaults to the system's temporary directory.",
     )(command)
 
@@ -237,6 +237,7 @@ def backup() -> None:
 )
 @click.option(
     "--verify-archive-until",
+    "verify_archive_until_us",
     metavar="TIME",
     help="Afterwards, verify the log archive since the last two backups, and stop at this RFC 3339 "
     "time at the latest. The result reports the outcome, which never fails the backup.",
@@ -430,6 +431,7 @@ def restore(**options: Any) -> None:
 )
 @click.option(
     "--move-at",
+    "move_at_us",
     metavar="RFC3339",
     help="Move a read-only database with this mode_ts: wait until the store has all of its writes, "
     "for at most --retry-for, and keep its audiences.",
