@@ -9,6 +9,7 @@ in `close` or with that loop. A client that is still open starts them again on t
 
 import asyncio
 import copy
+import os
 import random
 import weakref
 from collections.abc import AsyncIterator, Iterable, Mapping
@@ -30,6 +31,7 @@ from fauna_client.settings import (
     CONNECTIONS,
     QUERY_TIMEOUT_S,
     Omitted,
+    read_secret,
     read_settings,
 )
 from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Wait
@@ -72,13 +74,15 @@ class AsyncClient(SessionAttributes):
         *,
         endpoints: Iterable[str] | None = None,
         secret: str | Omitted = Omitted.OMITTED,
+        secret_file: str | os.PathLike[str] | None = None,
         connect_timeout: float = CONNECT_TIMEOUT_S,
         query_timeout: float = QUERY_TIMEOUT_S,
         connections: int = CONNECTIONS,
         ca_file: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> None:
-        settings = read_settings(endpoint, endpoints, secret, connections, ca_file, headers=headers)
+        source = read_secret(secret, secret_file)
+        settings = read_settings(endpoint, endpoints, source, connections, ca_file, headers=headers)
         self._session = Session(settings, connect_timeout, query_timeout)
         self._core = _Core(self._session)
         self._is_derived = False  # by `with_secret`, so that another client owns the connections

@@ -35,6 +35,7 @@ from fauna_client.settings import (
     CONNECTIONS,
     QUERY_TIMEOUT_S,
     Omitted,
+    read_secret,
     read_settings,
 )
 from fauna_client.steps import Emit, Exchange, Iteration, Outcome, Request, Wait
@@ -66,7 +67,9 @@ class Client(SessionAttributes):
 
     - `endpoint` or `endpoints`: URLs of members or of a load balancer. The default is
       $FAUNA_ENDPOINT (a comma-separated list) or else http://localhost:8443.
-    - `secret`: if omitted, $FAUNA_SECRET or else "secret". None and "" are invalid.
+    - `secret`: if omitted, `secret_file`, $FAUNA_SECRET or else "secret". None and "" are invalid.
+    - `secret_file`: a file with the secret, which is read again whenever the cluster rejects the
+      secret. The default is $FAUNA_SECRET_FILE.
     - `connect_timeout`, `query_timeout`: in seconds.
     - `connections`: the maximum number of sockets for queries.
     - `ca_file`: a PEM file of CA certificates for https endpoints. The default is $FAUNA_CA_FILE or
@@ -84,13 +87,15 @@ class Client(SessionAttributes):
         *,
         endpoints: Iterable[str] | None = None,
         secret: str | Omitted = Omitted.OMITTED,
+        secret_file: str | os.PathLike[str] | None = None,
         connect_timeout: float = CONNECT_TIMEOUT_S,
         query_timeout: float = QUERY_TIMEOUT_S,
         connections: int = CONNECTIONS,
         ca_file: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> None:
-        settings = read_settings(endpoint, endpoints, secret, connections, ca_file, headers=headers)
+        source = read_secret(secret, secret_file)
+        settings = read_settings(endpoint, endpoints, source, connections, ca_file, headers=headers)
         self._session = Session(settings, connect_timeout, query_timeout)
         self._origin: Client | None = None  # owns the connections of a client from `with_secret`
         self._is_closed = False
@@ -107,8 +112,9 @@ class Client(SessionAttributes):
     def with_secret(self, secret: str) -> Self:
         """Return a client that uses another secret on the same connections. Sends no request.
 
-        It need not be closed. Closing it ends only its own subscriptions, whereas closing the
-        original client closes both. Raises `ValueError` if the secret is None or empty.
+        It never uses `secret_file`. It need not be closed. Closing it ends only its own
+        subscriptions, whereas closing the original client closes both. Raises `ValueError` if the
+        secret is None or empty.
         """
         return copy.copy(self)._derive(self._origin or self, secret)  # noqa: SLF001 - same class
 

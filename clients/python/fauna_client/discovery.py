@@ -29,7 +29,12 @@ class DiscoveryResult:
 
 
 def discover(
-    directory: EndpointDirectory, now: Callable[[], float], connect_s: float, *, first: bool = False
+    directory: EndpointDirectory,
+    now: Callable[[], float],
+    connect_s: float,
+    secret: str,
+    *,
+    first: bool = False,
 ) -> Exchange[DiscoveryResult]:
     """Probe each endpoint once and update `directory`.
 
@@ -37,6 +42,7 @@ def discover(
     a member list.
     """
     result = DiscoveryResult()
+    headers = {"authorization": f"Bearer {secret}"}
     probed = set[str]()
     deadline = now() + connect_s
     leader_known = False  # A member list that names a leader was already adopted.
@@ -51,7 +57,7 @@ def discover(
             _PROBE_TIMEOUT_MAX_S,
             max(_PROBE_TIMEOUT_MIN_S, (deadline - started) / (1 + len(remaining))),
         )
-        outcome = yield Send(endpoint, "GET", PATH, timeout_s, timeout_s, timeout_s)
+        outcome = yield Send(endpoint, "GET", PATH, timeout_s, timeout_s, timeout_s, headers)
         cluster = _parse_cluster(endpoint, outcome, result)
         if isinstance(outcome, NotSent) and outcome.pool_exhausted:
             continue

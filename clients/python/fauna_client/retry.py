@@ -6,6 +6,7 @@
     no response, 502-504  try the next endpoint; the query may have been applied
     429                   try the next endpoint within the `RetryBudget`; this attempt did nothing
     409                   retry with backoff; this attempt did nothing
+    401                   retry once if the secret file has changed, unless the outcome is unknown
     any other error       raise it
     200                   return the result
 
@@ -15,6 +16,9 @@ Every attempt that may have reached the cluster carries the same request ID, so 
 at most once. An attempt has all of the remaining time, unless its endpoint fails a health check
 (see `health`). The checks begin after `OVERDUE_S`. That delay doubles with each unanswered attempt,
 because a check through a load balancer can fail while the query runs on a healthy member.
+
+The cluster deduplicates the request IDs of each key separately. A query that may have been applied
+is therefore never sent with another secret.
 
 Note: an abandoned attempt may keep running in the cluster. If a later attempt fails, or succeeds
 without writing, the earlier one may still write. `certain` is false in that case.
@@ -37,6 +41,7 @@ from fauna_client.errors import (
 )
 from fauna_client.responses import is_final, read_error, read_result
 from fauna_client.retry_budget import RetryBudget
+from fauna_client.secret import SecretSource
 from fauna_client.steps import Exchange, NoResponse, NotSent, Responded, Send, Wait
 from fauna_client.values import Result
 
@@ -64,13 +69,14 @@ def new_request_id(nonce: bytes, clock_offset_us: int) -> str:
 
 @dataclass(frozen=True)
 class Call:
-    """An encoded request with its headers and timeouts."""
+    """An encoded request with its headers and timeouts. `secret` can renew a rejected secret."""
 
     path: str
     body: bytes
     headers: dict[str, str]
     timeout_s: float
     connect_s: float
+    secret: SecretSource | None = None
 
 
 @dataclass
@@ -135,6 +141,7 @@ def _execute(
         sent_at = now()
         call = _refresh_request_id(call, state, directory, sent_at)
         outcome = yield _attempt(call, endpoint, remaining_s, state, directory)
+        assert outcome is not None, "a Send step must be resumed with an outcome"
         match outcome:
             case Responded():
                 directory.record_success(endpoint, now())
@@ -142,7 +149,9 @@ def _execute(
                 if outcome.status == 200:
                     budget.record_success(now())
                     return outcome.body, state
-                if pause_s := _handle_error(outcome, endpoint, state, directory, now()):
+                if outcome.status == 401:
+                    call = _renew_secret(call, outcome, state)
+                elif pause_s := _handle_error(outcome, endpoint, state, directory, now()):
                     pause_s = max(_backoff(state, random()), pause_s)
                     yield Wait(min(max(0.0, state.deadline - now()), pause_s))
             case NotSent(reason, pool_exhausted):
@@ -156,8 +165,6 @@ def _execute(
                 state.maybe_applied = True
                 directory.record_failure(endpoint, now(), since=sent_at)
                 state.last_error = OutcomeUnknown(f"{endpoint}: {reason}")
-            case None:
-                raise AssertionError("a Send step must be resumed with an outcome")
     raise _timeout_error(state, call)
 
 
@@ -187,6 +194,19 @@ def _refresh_request_id(
     nonce = bytes.fromhex(call.headers[ID_HEADER].partition("-")[2])
     headers = {**call.headers, ID_HEADER: new_request_id(nonce, directory.clock_offset_us)}
     return replace(call, headers=headers)
+
+
+def _renew_secret(call: Call, response: Responded, state: _RetryState) -> Call:
+    """Return the call with the successor of its rejected secret, or raise `Unauthorized`."""
+    error = read_error(response.status, response.body)
+    error.certain = not state.maybe_applied
+    if call.secret is None or (state.maybe_applied and call.path != FEED_PATH):
+        raise error
+    call.secret.renew(call.headers["authorization"].removeprefix("Bearer "), error)
+    state.last_error = error
+    state.tried.clear()
+    headers = {**call.headers, "authorization": f"Bearer {call.secret.current}"}
+    return replace(call, headers=headers, secret=None)
 
 
 def _attempt(

@@ -7,10 +7,12 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from fauna_client.discovery import DiscoveryResult, discover
 from fauna_client.endpoints import EndpointDirectory
+from fauna_client.errors import Unauthorized
 from fauna_client.responses import expected_structure, read_feed_page
 from fauna_client.retry import (
     FEED_PATH,
@@ -21,7 +23,8 @@ from fauna_client.retry import (
     execute_read,
     new_request_id,
 )
-from fauna_client.settings import Settings, positive_s, read_secret
+from fauna_client.secret import SecretSource
+from fauna_client.settings import Settings, positive_s
 from fauna_client.steps import Exchange
 from fauna_client.tagged import encode_request
 from fauna_client.template import Template
@@ -46,7 +49,7 @@ class Session:
     def with_secret(self, secret: str) -> "Session":
         """Return a session that shares the endpoints and the observed transaction times."""
         derived = copy.copy(self)
-        derived.settings = replace(self.settings, secret=read_secret(secret))
+        derived.settings = replace(self.settings, secret=SecretSource(secret))
         derived._origin = self._origin or self  # noqa: SLF001 - the same class
         return derived
 
@@ -76,11 +79,11 @@ class Session:
         with self._lock:
             self._last_txn_ts = max(self._last_txn_ts, txn_ts)
 
-    def headers(self) -> dict[str, str]:
+    def headers(self, secret: str) -> dict[str, str]:
         """Return the headers of a request that starts now."""
         headers = {
             **self.settings.headers,
-            "authorization": f"Bearer {self.settings.secret}",
+            "authorization": f"Bearer {secret}",
             "content-type": "application/json;charset=utf-8",
             "x-format": "tagged",
             "x-driver": "fauna_client",
@@ -118,13 +121,28 @@ class Session:
 
     def discover(self, *, first: bool) -> Exchange[DiscoveryResult]:
         """Probe the endpoints. With `first`, stop at the first that returns a member list."""
-        return discover(self.directory, time.monotonic, self.connect_s, first=first)
+        source = (self._origin or self).settings.secret
+        probe = partial(discover, self.directory, time.monotonic, self.connect_s, first=first)
+        secret = source.current
+        result = yield from probe(secret)
+        if result.auth_error is None:
+            return result
+        try:
+            source.renew(secret, result.auth_error)
+        except Unauthorized as error:
+            return replace(result, auth_error=error)
+        return (yield from probe(source.current))
 
     def _new_call(self, path: str, content: Mapping[str, Any]) -> Call:
         request_id = new_request_id(secrets.token_bytes(16), self.directory.clock_offset_us)
+        source = self.settings.secret
         # With the value "true", a member of version 0.3.0 may respond in another format.
-        headers = {**self.headers(), ID_HEADER: request_id, "x-fauna-shared-client": "1"}
-        return Call(path, json_bytes(content), headers, self.query_s, self.connect_s)
+        headers = {
+            **self.headers(source.current),
+            ID_HEADER: request_id,
+            "x-fauna-shared-client": "1",
+        }
+        return Call(path, json_bytes(content), headers, self.query_s, self.connect_s, source)
 
 
 class SessionAttributes:

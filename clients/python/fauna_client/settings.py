@@ -4,9 +4,11 @@ import enum
 import os
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 import httpx
+
+from fauna_client.secret import SecretSource
 
 ENDPOINT_DEFAULT = "http://localhost:8443"
 SECRET_DEFAULT = "secret"  # noqa: S105 - the default secret of `faunadb dev`
@@ -27,7 +29,7 @@ class Settings:
     """The validated connection settings. See `Client` for their meaning."""
 
     endpoints: tuple[str, ...]
-    secret: str = field(repr=False)
+    secret: SecretSource
     connections: int
     ca_file: str | None  # None selects the default trust store
     headers: dict[str, str]  # with lower-case names
@@ -40,7 +42,7 @@ class Settings:
 def read_settings(
     endpoint: str | Iterable[str] | None,
     endpoints: Iterable[str] | None,
-    secret: str | Omitted,
+    secret: SecretSource,
     connections: int,
     ca_file: str | None,
     *,
@@ -57,11 +59,9 @@ def read_settings(
         raise ValueError("at least one endpoint is required")
     if connections < 1:
         raise ValueError(f"connections must be at least 1, not {connections}")
-    if secret is Omitted.OMITTED:
-        secret = os.environ.get("FAUNA_SECRET") or SECRET_DEFAULT
     return Settings(
         tuple(dict.fromkeys(map(read_endpoint, urls))),
-        read_secret(secret),
+        secret,
         connections,
         ca_file or os.environ.get("FAUNA_CA_FILE") or None,
         dict(_read_header(name, value) for name, value in (headers or {}).items()),
@@ -74,15 +74,17 @@ def _read_header(name: str, value: str) -> tuple[str, str]:
     return name.lower(), value.strip()
 
 
-def read_secret(text: object) -> str:
-    """Return the secret as a valid header value. The `ValueError` never includes the secret."""
-    secret = text.strip() if isinstance(text, str) else ""  # A file usually ends with a newline.
-    if not secret or not secret.isascii() or not secret.isprintable():
-        raise ValueError(
-            "the secret must be a non-empty string of printable ASCII characters; "
-            "check that the key or token is present before you pass it"
-        )
-    return secret
+def read_secret(secret: str | Omitted, file: str | os.PathLike[str] | None) -> SecretSource:
+    """Choose the source of the secret. Raises `ValueError` if it is invalid."""
+    if secret is not Omitted.OMITTED:
+        if file is not None:
+            raise ValueError("pass either secret or secret_file, not both")
+        return SecretSource(secret)
+    if file is None:
+        file = os.environ.get("FAUNA_SECRET_FILE") or None
+    if file is None:
+        return SecretSource(os.environ.get("FAUNA_SECRET") or SECRET_DEFAULT)
+    return SecretSource.from_file(file)
 
 
 def read_endpoint(text: str) -> str:

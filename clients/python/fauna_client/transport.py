@@ -41,11 +41,11 @@ def ssl_context(settings: Settings) -> ssl.SSLContext:
         raise ValueError(f"cannot load ca_file {settings.ca_file!r}: {error}") from error
 
 
-def request_arguments(send: Send, secret: str, waited_s: float) -> dict[str, Any]:
+def request_arguments(send: Send, waited_s: float) -> dict[str, Any]:
     """Return the arguments for httpx's `request`, with the timeouts reduced by `waited_s`."""
     read_timeout_s = max(GRACE_S, send.read_timeout_s - waited_s)
     timeout = httpx.Timeout(read_timeout_s, connect=send.connect_s, pool=send.pool_s)
-    headers = send.headers or {"authorization": f"Bearer {secret}"}
+    headers = send.headers
     if TIMEOUT_HEADER in headers:
         remaining_ms = int(headers[TIMEOUT_HEADER]) - int(waited_s * 1000)
         headers = {**headers, TIMEOUT_HEADER: str(max(1, remaining_ms))}

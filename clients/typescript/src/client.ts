@@ -5,7 +5,7 @@ import { feed, stream } from "./events.js";
 import type { ChangeEvent, FeedOptions, FeedPage, Source, StreamOptions } from "./events.js";
 import { LiveConnection, type LiveQuery } from "./live.js";
 import { execute } from "./retry.js";
-import { readSecret, SecretSource, type Secret } from "./secret.js";
+import { SecretSource, type Secret } from "./secret.js";
 import { Session } from "./session.js";
 import { positive, readSettings, type ClientOptions } from "./settings.js";
 import { isPlainObject } from "./tagged.js";
@@ -106,9 +106,8 @@ export class Client {
 
   /** Return a client with another secret. It shares the connections, `lastTxnTs` and `close`. */
   withSecret(secret: Secret): Client {
-    const client = new Client(this.#session.settings);
+    const client = new Client({ ...this.#session.settings, secret });
     client.#session = this.#session;
-    client.#secret = new SecretSource(readSecret(secret));
     return client;
   }
 

@@ -8,9 +8,9 @@
 
 import { EndpointDirectory } from "./endpoints.js";
 import { readError, Unauthorized } from "./errors.js";
-import { SecretSource } from "./secret.js";
+import { SecretFile, SecretSource } from "./secret.js";
 import type { Settings } from "./settings.js";
-import { readText, reasonOf, type Transport } from "./transport.js";
+import { readText, reasonOf, type Reply, type Transport } from "./transport.js";
 import { Scope } from "./waiting.js";
 
 const INTERVAL_MS = 15_000; // Membership changes rarely, and failures trigger discovery.
@@ -100,11 +100,7 @@ export class Discovery {
     const sentAt = performance.now();
     const scope = new Scope().expireIn(PROBE_TIMEOUT_MS);
     try {
-      const secret = await new SecretSource(this.#settings.secret).get(PROBE_TIMEOUT_MS);
-      const headers = { authorization: `Bearer ${secret}` };
-      const message = { path: "cluster/1", headers };
-      const reply = await this.#transport.send(endpoint, message, scope.signal);
-      const text = await readText(reply);
+      const [reply, text] = await this.#fetchCluster(endpoint, scope.signal);
       if (reply.status !== 200) {
         throw readError(reply.status, text, this.#settings.codec);
       }
@@ -119,6 +115,21 @@ export class Discovery {
     } finally {
       scope.release();
     }
+  }
+
+  /** Return the reply and its body. A secret from a file is renewed, but no user's token is. */
+  async #fetchCluster(endpoint: string, signal: AbortSignal): Promise<[Reply, string]> {
+    const send = async (secret: string): Promise<[Reply, string]> => {
+      const message = { path: "cluster/1", headers: { authorization: `Bearer ${secret}` } };
+      const reply = await this.#transport.send(endpoint, message, signal);
+      return [reply, await readText(reply)];
+    };
+    const source = new SecretSource(this.#settings.secret);
+    const secret = await source.get(PROBE_TIMEOUT_MS);
+    const response = await send(secret);
+    const mayRenew = response[0].status === 401 && this.#settings.secret instanceof SecretFile;
+    const renewed = mayRenew && (await source.renew(secret, PROBE_TIMEOUT_MS));
+    return renewed ? send(renewed) : response;
   }
 
   #adopt(endpoint: string, cluster: Cluster, latencyMs: number): void {

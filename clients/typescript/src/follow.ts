@@ -137,7 +137,7 @@ async function* connection<T extends Line>(
     }
     return ending;
   } catch (error) {
-    if (error instanceof Unauthorized) return { ...ending, refusal: rejection?.refusal ?? error };
+    if (error instanceof Unauthorized) return { ...ending, refusal: error };
     const { aborted, reason = error } = scope.signal;
     return { ...ending, isTimeout: aborted, reason: reasonOf(reason) };
   } finally {

@@ -28,6 +28,7 @@ interface Http {
 export interface Node {
   env: Record<string, string | undefined>;
   getBuiltinModule(name: "node:fs"): { readFileSync(path: string): Uint8Array };
+  getBuiltinModule(name: "node:path"): { resolve(path: string): string };
   getBuiltinModule(name: "node:http" | "node:https"): Http;
   getBuiltinModule(name: "node:tls"): { createSecureContext(options: object): object };
 }

@@ -17,6 +17,9 @@
 // check through a load balancer can fail while the query runs on a healthy member. An abandoned
 // attempt stays open, because the cluster does not store a large response or a secret for a retry.
 //
+// The cluster deduplicates the request IDs of each key separately. A request that may have been
+// applied is therefore never sent with another secret.
+//
 // Note: an abandoned attempt keeps running in the cluster. If a later attempt fails, or succeeds
 // without writing, the earlier one may still write. `certain` is false in that case.
 
@@ -130,7 +133,6 @@ class Execution<T> {
       const renewed = await secret.renew(this.#secret, this.#remainingMs, signal);
       if (!renewed || secret.userOf(renewed) !== secret.userOf(this.#secret)) throw error;
       this.#secret = renewed;
-      this.#requestIdExpiry = 0;
       this.#tried.clear();
       return this.#retry();
     }

@@ -1,8 +1,10 @@
-// The secret of a client, which is a string or comes from a function that can renew it.
+// The secret of a client, which is a string or comes from a file or a function that can renew it.
 
 import { Cancelled, Unauthorized, Unavailable } from "./errors.js";
+import { node, type Node } from "./node.js";
 import { wait } from "./waiting.js";
 
+const PRINTABLE = /^[ -~]+$/;
 const NAMED_MAX = 16; // A token whose user is forgotten counts as that of another user.
 
 type Token = string | { token: string; user: string } | null | undefined;
@@ -23,7 +25,7 @@ export function readSecret(text: unknown): Secret {
 
 function headerValue(text: unknown): string {
   const secret = typeof text === "string" ? text.trim() : ""; // A file ends with a newline.
-  if (/^[ -~]+$/.test(secret)) return secret;
+  if (PRINTABLE.test(secret)) return secret;
   throw new TypeError(
     "The secret must be a non-empty string of printable ASCII characters. " +
       "Check that the key or token is present before you pass it.",
@@ -41,14 +43,52 @@ function subjectOf(secret: string): string | undefined {
   }
 }
 
+/** A file with a secret, which another program can replace. No error includes its content. */
+export class SecretFile {
+  readonly #node: Node;
+  readonly #path: string;
+  #secret: string;
+
+  /** Throws `TypeError` if the file is unusable. */
+  constructor(path: string) {
+    if (!node) throw new TypeError("The option secretFile needs Node.js. Pass a secret instead.");
+    this.#node = node;
+    this.#path = node.getBuiltinModule("node:path").resolve(path);
+    this.#secret = this.#read((problem) => new TypeError(`The ${problem}`));
+  }
+
+  /** Return the secret. After a rejection, read it again or throw `Unauthorized`. */
+  get(isRejected: boolean): string {
+    const failure = (problem: string) =>
+      new Unauthorized(`The cluster rejected the secret, and the ${problem}`);
+    if (isRejected) this.#secret = this.#read(failure);
+    return this.#secret;
+  }
+
+  #read(failure: (problem: string) => Error): string {
+    const file = `secret file ${this.#path}`;
+    let bytes;
+    try {
+      bytes = this.#node.getBuiltinModule("node:fs").readFileSync(this.#path);
+    } catch (error) {
+      const advice = "Check that it is mounted, and that this user may read it.";
+      throw failure(`${file} cannot be read (${Object(error).code}). ${advice}`);
+    }
+    const secret = new TextDecoder().decode(bytes).trim();
+    if (PRINTABLE.test(secret)) return secret;
+    const advice = "It must contain only the secret, as one line of printable ASCII characters.";
+    throw failure(`${file} is empty or invalid. ${advice}`);
+  }
+}
+
 export class SecretSource {
   /** Called with each result of the function, which is "" after a logout. */
   onSecret: ((secret: string) => void) | undefined;
-  readonly #secret: Secret;
+  readonly #secret: Secret | SecretFile;
   /** The users that the function has named, by token. */
   readonly #named = new Map<string, string>();
 
-  constructor(secret: Secret) {
+  constructor(secret: Secret | SecretFile) {
     this.#secret = secret;
   }
 
@@ -56,6 +96,7 @@ export class SecretSource {
   async get(timeoutMs: number, signal?: AbortSignal, rejected?: string): Promise<string> {
     const provide = this.#secret;
     if (typeof provide === "string") return provide;
+    if (provide instanceof SecretFile) return provide.get(rejected !== undefined);
     let secret: string | undefined;
     let cause: unknown = `no result in ${Math.round(timeoutMs)} ms`;
     const call = async () => {
@@ -85,12 +126,15 @@ export class SecretSource {
 
   /** Return a text that two secrets share only if they are known to have the same user. */
   userOf(secret: string): string {
+    if (this.#secret instanceof SecretFile) return "the application";
     return this.#named.get(secret) || subjectOf(secret) || secret;
   }
 
-  /** Return a replacement for a rejected secret, or undefined if there is none. */
+  /** Return a replacement for a rejected secret, or undefined. An unusable file throws. */
   async renew(rejected: string, timeoutMs: number, signal?: AbortSignal) {
-    const secret = await this.get(timeoutMs, signal, rejected).catch(() => undefined);
-    return secret === rejected ? undefined : secret;
+    const secret = await this.get(timeoutMs, signal, rejected).catch((error) => {
+      if (this.#secret instanceof SecretFile) throw error;
+    });
+    return secret && secret !== rejected ? secret : undefined;
   }
 }

@@ -1,14 +1,20 @@
 // The client's settings, taken from its options, then the environment, then defaults.
 
-import { node } from "./node.js";
-import { readSecret, type Secret } from "./secret.js";
+import { node, type Node } from "./node.js";
+import { readSecret, SecretFile, type Secret } from "./secret.js";
 import { decode, encode, type Codec } from "./tagged.js";
 
 export interface ClientOptions {
   /** URLs of members or of a load balancer. The default is $FAUNA_ENDPOINT, or localhost:8443. */
   endpoints?: string | URL | readonly (string | URL)[];
-  /** If omitted, $FAUNA_SECRET or else "secret". `undefined`, `null` and "" are invalid. */
+  /** If omitted, `secretFile`, $FAUNA_SECRET or "secret". `undefined`, `null` and "" are invalid. */
   secret?: Secret;
+  /**
+   * A file with the secret, which is read again whenever the cluster rejects the secret.
+   *
+   * The default is $FAUNA_SECRET_FILE. Node.js only.
+   */
+  secretFile?: string | undefined;
   /** The time for a query, including its retries. The default is 10,000. */
   queryTimeoutMs?: number;
   /** The time for `connect`, and for opening a stream on one member. The default is 5,000. */
@@ -37,8 +43,11 @@ export interface ClientOptions {
   codec?: Codec;
 }
 
-export interface Settings extends Required<Omit<ClientOptions, "ca" | "fetch">> {
+export interface Settings extends Required<
+  Omit<ClientOptions, "secret" | "secretFile" | "ca" | "fetch">
+> {
   endpoints: string[];
+  secret: Secret | SecretFile;
   ca: ClientOptions["ca"];
   fetch: ClientOptions["fetch"];
 }
@@ -56,7 +65,7 @@ export function readSettings(options: ClientOptions): Settings {
   if (urls.length === 0) throw new RangeError("At least one endpoint is required.");
   return {
     endpoints: [...new Set(urls.map(readEndpoint))],
-    secret: readSecret("secret" in options ? options.secret : environment.FAUNA_SECRET || "secret"),
+    secret: chooseSecret(options, environment),
     queryTimeoutMs: positive("queryTimeoutMs", options.queryTimeoutMs ?? 10_000),
     connectTimeoutMs: positive("connectTimeoutMs", options.connectTimeoutMs ?? 5000),
     reconnectTimeoutMs,
@@ -84,6 +93,16 @@ function readEndpoint(text: string | URL): string {
     // The error below has the remedy.
   }
   throw new TypeError(`The endpoint "${text}" is invalid. Use a URL such as http://host:8443.`);
+}
+
+function chooseSecret(options: ClientOptions, environment: Node["env"]): Settings["secret"] {
+  if ("secret" in options) {
+    if (options.secretFile === undefined) return readSecret(options.secret);
+    throw new TypeError("Pass either secret or secretFile, not both.");
+  }
+  const path = options.secretFile ?? (environment.FAUNA_SECRET_FILE || undefined);
+  if (path !== undefined) return new SecretFile(path);
+  return readSecret(environment.FAUNA_SECRET || "secret");
 }
 
 function readCa(options: ClientOptions, file: string | undefined): ClientOptions["ca"] {

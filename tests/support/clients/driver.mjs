@@ -37,15 +37,22 @@ function valueOf(value) {
 const eventOf = ({ type, data }) => ({ type, data });
 
 const OPERATIONS = {
-  connect({ endpoints, secret, timeout_ms }) {
+  connect({ endpoints, secret_file, timeout_ms }) {
     client?.close();
-    client = new fauna.Client({ endpoints, secret, queryTimeoutMs: timeout_ms });
+    client = new fauna.Client({ endpoints, secretFile: secret_file, queryTimeoutMs: timeout_ms });
     return client.connect();
   },
   async query({ query, save }) {
     const { data, txnTs, attempts } = await client.run(queryOf(query));
     if (save) saved.set(save, data);
     return { value: save ? null : data, txn_ts: txnTs, attempts };
+  },
+  derive({ secret }) {
+    client = client.withSecret(secret);
+  },
+  async together({ query, count }) {
+    const results = Array.from({ length: count }, () => client.query(queryOf(query)));
+    return { value: await Promise.all(results) };
   },
   async paginate({ query }) {
     const pages = await Array.fromAsync(client.pages(queryOf(query)));

@@ -3,7 +3,10 @@
 The driver reads one JSON request per line of its standard input, and writes one reply per line.
 It exits at the end of its input. The field `op` selects the operation:
 
-    connect   endpoints, secret, timeout_ms   closes the previous client and its subscriptions
+    connect   endpoints, secret_file, timeout_ms
+                                              closes the previous client and its subscriptions
+    derive    secret                          continues with a client for another secret
+    together  query, count                    runs a query concurrently, and replies with value
     query     query, save?                    replies with value, txn_ts and attempts
     paginate  query                           replies with value, a list of pages
     feed      source, cursor?, page_size?     replies with value, a list of events, and cursor

@@ -12,6 +12,7 @@ from typing import BinaryIO, Literal
 from support.process.cluster import MemberProcess
 
 FaultKind = Literal[
+    "observe",  # The member responds, and the client receives that after `Fault.then`.
     "lose_request",  # The connection closes before the member receives the request.
     "lose_response",  # The member responds, but the connection closes instead.
     "withhold_response",  # The member responds, but then appears frozen until the next fault.
@@ -151,7 +152,7 @@ class _Link:
                         time.sleep(DELAY_S)
                     elif fault.kind == "withhold_response":
                         self.is_silent, fault.frozen = True, self._member
-                    else:
+                    elif fault.kind != "observe":
                         break
                 if not self.is_silent:
                     self._client.sendall(data)

@@ -8,6 +8,7 @@ import inspect
 import json
 import sys
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 import fauna_client
@@ -28,15 +29,16 @@ class Operations:
 
     def __init__(self, client_class: type[Client | AsyncClient]) -> None:
         self._client_class = client_class
+        self._origin: Any = None
         self._client: Any = None
         self._saved: dict[str, Any] = {}
         self._subscriptions: dict[str, Any] = {}
 
-    async def connect(self, endpoints: list[str], secret: str, timeout_ms: int) -> Json:
+    async def connect(self, endpoints: list[str], secret_file: str, timeout_ms: int) -> Json:
         await self.close()
-        self._client = self._client_class(
+        self._origin = self._client = self._client_class(
             endpoints,
-            secret=secret,
+            secret_file=secret_file,
             connect_timeout=CONNECT_TIMEOUT_S,
             query_timeout=timeout_ms / 1000,
         )
@@ -45,8 +47,18 @@ class Operations:
         return {}
 
     async def close(self) -> None:
-        if self._client is not None:
-            await _resolved(self._client.close())
+        if self._origin is not None:
+            await _resolved(self._origin.close())
+
+    async def derive(self, secret: str) -> Json:
+        self._client = self._client.with_secret(secret)
+        return {}
+
+    async def together(self, query: Json, count: int) -> Json:
+        run = self._client.query
+        if isinstance(self._client, Client):
+            run = partial(asyncio.to_thread, run)
+        return {"value": await asyncio.gather(*(run(self._template(query)) for _ in range(count)))}
 
     async def query(self, query: Json, save: str | None = None) -> Json:
         result = await _resolved(self._client.run(self._template(query)))

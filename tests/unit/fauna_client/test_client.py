@@ -418,7 +418,7 @@ def test_nearest_member_is_demoted_if_only_it_has_lost_the_leader(others_have_le
     directory, now_s = EndpointDirectory(["http://near", "http://far"]), 1.0
     directory.record_success("http://near", now_s, latency_s=0.001)
     directory.record_success("http://far", now_s, latency_s=0.1)
-    steps, outcome = discover(directory, lambda: now_s, 5.0), None
+    steps, outcome = discover(directory, lambda: now_s, 5.0, "secret"), None
     with contextlib.suppress(StopIteration):
         while True:
             is_far = steps.send(outcome).endpoint == "http://far"
@@ -546,7 +546,9 @@ def test_endpoint_with_invalid_host_name_is_skipped(server: FakeMember) -> None:
 def test_discovery_tries_every_endpoint_within_connect_timeout() -> None:
     """Unresponsive endpoints must not use up the time that the last endpoint needs."""
     now_s, attempts = 0.0, 0
-    steps = discover(EndpointDirectory([f"http://{name}" for name in "abcde"]), lambda: now_s, 5.0)
+    steps = discover(
+        EndpointDirectory([f"http://{name}" for name in "abcde"]), lambda: now_s, 5.0, "secret"
+    )
     outcome: Outcome = None
     with contextlib.suppress(StopIteration):
         while True:
@@ -581,7 +583,7 @@ def test_wait_for_connection_is_deducted_from_timeouts() -> None:
     """Both the client's read timeout and the timeout sent to the member shrink."""
     headers = {"x-query-timeout-ms": "4500"}
     send = Send("http://a", "POST", "/query/1", 1.0, 5.0, 4.5, headers)
-    arguments = request_arguments(send, "secret", 2.0)
+    arguments = request_arguments(send, 2.0)
 
     assert (3.0, "2500") == (
         arguments["timeout"].read,

@@ -26,6 +26,7 @@ from fauna_client import (
     Unavailable,
     fql,
 )
+from fauna_client.secret import SecretSource
 from fauna_client.session import Session
 from fauna_client.settings import read_settings
 from fauna_client.steps import Connect, Emit, Iteration, NoResponse, Receive, Wait
@@ -99,7 +100,9 @@ def bodies(server: FakeMember) -> list[Json]:
 
 
 def new_session() -> Session:
-    settings = read_settings("http://a,http://b", None, "secret", 1, None, headers=None)
+    settings = read_settings(
+        "http://a,http://b", None, SecretSource("secret"), 1, None, headers=None
+    )
     return Session(settings, HANG_S, HANG_S)
 
 

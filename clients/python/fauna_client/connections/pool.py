@@ -82,11 +82,10 @@ class _Connection:
 
     def __init__(self, session: Session) -> None:
         self.http = httpx.Client(**client_arguments(session.ssl_context))
-        self._secret = session.settings.secret
         self._socket: socket.socket | None = None
 
     def request(self, send: Send, waited_s: float) -> httpx.Response:
-        arguments = request_arguments(send, self._secret, waited_s)
+        arguments = request_arguments(send, waited_s)
         return self.http.request(**arguments, extensions={"trace": self._trace})
 
     def interrupt(self) -> None:
@@ -106,7 +105,6 @@ class AsyncConnectionPool:
 
     def __init__(self, session: Session) -> None:
         self._arguments = client_arguments(session.ssl_context)
-        self._secret = session.settings.secret
         self._idle: list[httpx.AsyncClient] = []
         self._health_http = httpx.AsyncClient(**self._arguments)
         self._slots = asyncio.Semaphore(session.settings.connections)
@@ -121,7 +119,7 @@ class AsyncConnectionPool:
         except TimeoutError:
             return _EXHAUSTED
         try:
-            request = _AsyncRequest(send, self._secret, time.monotonic() - queued_at)
+            request = _AsyncRequest(send, time.monotonic() - queued_at)
             with self._monitor.watch(send, queued_at, request.interrupt):
                 return classify_outcome(await self._run(request))
         except _ERRORS as error:
@@ -156,7 +154,7 @@ class AsyncConnectionPool:
                     await asyncio.sleep(step.seconds)
                     continue
                 try:
-                    request = _AsyncRequest(step, self._secret, 0.0)
+                    request = _AsyncRequest(step, 0.0)
                     outcome = classify_outcome(await request.run(http))
                 except _ERRORS as error:
                     outcome = classify_outcome(error)
@@ -165,8 +163,8 @@ class AsyncConnectionPool:
 class _AsyncRequest:
     """A request that another task can interrupt."""
 
-    def __init__(self, send: Send, secret: str, waited_s: float) -> None:
-        self._arguments = request_arguments(send, secret, waited_s)
+    def __init__(self, send: Send, waited_s: float) -> None:
+        self._arguments = request_arguments(send, waited_s)
         self._timeout = asyncio.timeout(None)
         self._is_connected = False
 

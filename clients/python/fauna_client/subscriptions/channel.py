@@ -12,7 +12,7 @@ from typing import Any
 import h11
 import httpx
 
-from fauna_client.errors import FaunaError, QueryError, Unavailable
+from fauna_client.errors import FaunaError, QueryError, Unauthorized, Unavailable
 from fauna_client.responses import is_final, json_object, read_error
 from fauna_client.retry import BACKOFF_S
 from fauna_client.session import Session
@@ -56,6 +56,8 @@ class Channel:
         self._http: h11.Connection | None = None  # None between two responses
         self._unfinished_line = bytearray()
         self._endpoint = ""
+        self._secret = ""  # that of the current response
+        self._may_renew = True
         self._opened_at = 0.0
         self._failing_since: float | None = None
         self._backoff_s = BACKOFF_S
@@ -70,11 +72,15 @@ class Channel:
                 return (yield from self._read_messages(self._http))
             except (_Interrupted, h11.RemoteProtocolError) as error:
                 reason = str(error)
+            except Unauthorized as error:
+                yield from self.renew_secret(error)
+                continue
             yield from self.fail(reason)
 
     def confirm(self) -> None:
         """Record that the current response has delivered current data."""
         self._failing_since = None
+        self._may_renew = True
         self._session.directory.record_success(self._endpoint, time.monotonic())
 
     def disconnect(self) -> Iteration:
@@ -82,6 +88,17 @@ class Channel:
         self._http = None
         self._unfinished_line.clear()
         yield Disconnect()
+
+    def renew_secret(self, error: FaunaError) -> Iteration:
+        """Close a response whose secret was rejected. Raises `error` unless there is a new one.
+
+        A new secret that is rejected before the next `confirm` is not renewed.
+        """
+        if not self._may_renew:
+            raise error
+        self._session.settings.secret.renew(self._secret, error)
+        self._may_renew = False
+        yield from self.disconnect()
 
     def fail(self, reason: str) -> Iteration:
         """Close the current response, and pause before the next member is tried."""
@@ -108,6 +125,7 @@ class Channel:
         """Send the request to a member other than the previous one, if there is another."""
         endpoints = self._session.directory.order()
         self._endpoint = next((each for each in endpoints if each != self._endpoint), endpoints[0])
+        self._secret = self._session.settings.secret.current
         self._opened_at = time.monotonic()
         self.silence_s = self._session.connect_s
         http = h11.Connection(h11.CLIENT)
@@ -128,7 +146,7 @@ class Channel:
     def _connect_step(self, http: h11.Connection, body: bytes) -> Connect:
         url = httpx.URL(self._endpoint)
         headers = {
-            **self._session.headers(),
+            **self._session.headers(self._secret),
             "host": url.netloc.decode(),
             "content-length": str(len(body)),
         }

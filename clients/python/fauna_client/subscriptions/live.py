@@ -7,7 +7,7 @@ intermediate results. The results that a new response repeats are not emitted ag
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from fauna_client.errors import FaunaError
+from fauna_client.errors import FaunaError, Unauthorized
 from fauna_client.responses import error_of, expected_structure
 from fauna_client.session import Session
 from fauna_client.steps import CatchUp, Emit, Iteration
@@ -74,9 +74,12 @@ class _Group:
                         has_changed |= self._apply(message)
                         continue
                     error = error_of(int(message["status"]), message)
-                if not is_temporary(error):
+                if isinstance(error, Unauthorized):
+                    yield from self._channel.renew_secret(error)
+                elif is_temporary(error):
+                    yield from self._channel.fail(str(error))
+                else:
                     raise error
-                yield from self._channel.fail(str(error))
         return LiveSnapshot(dict(self._values), dict(self._errors), self._txn_ts)
 
     def _apply(self, message: dict[str, Any]) -> bool:

@@ -46,9 +46,13 @@ class EventStream:
     def _handle(self, message: dict[str, Any], token: str) -> Iteration:
         if message.get("type") == "error":
             error = error_of(400, message)
-            if getattr(error, "code", "") not in _FALLEN_BEHIND:
+            code = getattr(error, "code", "")
+            if code == "permission_loss":
+                yield from self._channel.renew_secret(error)
+            elif code in _FALLEN_BEHIND:
+                yield from self._catch_up(token)
+            else:
                 raise error
-            yield from self._catch_up(token)
             return
         if "cursor" in message:
             self._position = {"cursor": message["cursor"]}

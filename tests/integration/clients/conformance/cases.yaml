@@ -1,11 +1,13 @@
 # The behaviour that every client must have. test_cases.py runs each case against each client.
 #
 # A case starts with a connected client, and with a new database that has the empty collection Item.
-# The first key of a step selects its kind.
+# The client reads its secret from a file. The first key of a step selects its kind.
 #
 # Steps of the client (tests/support/clients/driver.py describes `values`, `save` and the replies):
 #   connect: MS       Connect again, with this time limit for a query and its retries.
 #   query: FQL        Run a query.
+#   together: FQL     Run a query `count` times concurrently.
+#   derive: null      Continue with a derived client that is given the secret that the file has now.
 #   paginate: FQL     Read all pages of a set.
 #   feed: SOURCE      Read all events of a saved source. `resume` starts at the last feed's cursor.
 #   stream: SOURCE    Open a stream, which has the name of its saved source.
@@ -18,11 +20,14 @@
 #   admin: FQL        Run a query without the client under test.
 #   fault: KIND       Disturb the next `times` requests to `path` (tests/support/clients/proxy.py).
 #                     `kill_leader` kills the leader once the member has responded. null ends it.
+#                     `replace_key` replaces the key at that point.
+#   key: replace | unmount
+#                     Write a new key to the file and revoke the old one, or delete the file.
 #   connections: cut | silence
 #   kill: leader      Kill the leader. The member with the latest subscription becomes leader first.
 #
 # `value`, `attempts`, `error`, `code`, `abort` and `retry_after` are the expected reply.
-# `eventually` repeats a step until the reply matches.
+# `eventually` repeats a step until the reply matches. `any_reply` also accepts an error.
 
 # Values and templates
 
@@ -283,3 +288,73 @@
     - connections: silence
     - admin: Item.create({}).id
     - {next: count, value: 1}
+
+# A secret in a file
+
+- name: a write is repeated once with a replaced key
+  steps:
+    - {key: replace}
+    - {query: *write, value: 1, attempts: 2}
+    - {query: *write, value: 2, attempts: 1}
+
+- name: concurrent writes all continue with a replaced key
+  steps:
+    - {key: replace}
+    - {together: "Item.create({}); 0", count: 6, value: [0, 0, 0, 0, 0, 0]}
+    - {query: Item.all().count(), value: 6}
+
+- name: a write with an unknown outcome is not repeated with a replaced key
+  steps:
+    - {fault: lose_response, replace_key: true}
+    # The retry with the old key is rejected, or gets the stored response from the leader.
+    - {query: *write, any_reply: true}
+    - {query: Item.all().count(), value: 1}
+
+- name: pages and feeds continue with a replaced key
+  steps:
+    - {query: Item.all().map(.n).eventSource(), save: items}
+    - admin: "Set.sequence(0, 3).forEach(n => Item.create({ n: n }))"
+    - {fault: observe, replace_key: true}
+    - {paginate: Item.all().map(.n).pageSize(2), value: [[0, 1], [2]]}
+    - {fault: lose_response, path: /feed/1, replace_key: true}
+    - feed: items
+      page_size: 2
+      value: [{type: add, data: 0}, {type: add, data: 1}, {type: add, data: 2}]
+
+- name: subscriptions start and continue with a replaced key
+  steps:
+    - {query: Item.all().map(.n).eventSource(), save: items}
+    - {key: replace}
+    - {stream: items}
+    - admin: "Item.create({ n: 0 }).id"
+    - {added: items, numbers: [0, 1]}
+    - {key: replace}
+    - {live: Item.all().count(), name: count}
+    - {next: count, value: 1}
+    - {key: replace}
+    - admin: "Item.create({ n: 1 }).id"
+    - {next: count, value: 2}
+    - {added: items, numbers: [1, 2]}
+
+- name: a client recovers when its missing file returns
+  steps:
+    - {key: unmount}
+    - {query: "1", value: 1}
+    - admin: Key.all().forEach(.delete())
+    - {query: "1", error: unauthorized}
+    - {key: replace}
+    - {query: "1", value: 1}
+
+- name: a derived client never takes the key from the file
+  steps:
+    - {query: Item.all().eventSource(), save: items}
+    - {derive: null}
+    - {live: Item.all().count(), name: count}
+    - {next: count, value: 0}
+    - {key: replace}
+    - {query: *write, error: unauthorized}
+    - {feed: items, error: unauthorized}
+    - {stream: items}
+    - {next: items, error: unauthorized}
+    - {next: count, error: unauthorized}
+    - {admin: Item.all().count(), value: 0}

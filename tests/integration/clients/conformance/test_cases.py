@@ -56,8 +56,10 @@ def driver(request: pytest.FixtureRequest) -> Iterator[Driver]:
 
 
 @pytest.fixture
-def scenario(members: Cluster, root: Client, driver: Driver) -> Iterator["Scenario"]:
-    started = Scenario(members, root, driver)
+def scenario(
+    members: Cluster, root: Client, driver: Driver, tmp_path: Path
+) -> Iterator["Scenario"]:
+    started = Scenario(members, root, driver, tmp_path / "secret")
     yield started
     started.close()
 
@@ -71,13 +73,14 @@ def connect(members: Cluster, secret: str) -> Client:
 class Scenario:
     """The state of one case, with a method for each kind of step that `cases.yaml` describes."""
 
-    def __init__(self, members: Cluster, root: Client, driver: Driver) -> None:
+    def __init__(self, members: Cluster, root: Client, driver: Driver, secret_file: Path) -> None:
         self._members, self._root, self._driver = members, root, driver
         self._database = f"case{next(_database_numbers)}"
         root.query("Database.create({ name: name, typechecked: false })", name=self._database)
         self._admin = connect(members, f"{SECRET}:{self._database}:admin")
         self._admin.query('Collection.create({ name: "Item" }).name')
-        self._secret = wait_until(self._new_secret, "a key is created")
+        self._secret_file = secret_file
+        self._replace_key()
         self._proxies = Proxies(members.members)
         self._killing = threading.Lock()
         self._cursor: str | None = None
@@ -98,6 +101,8 @@ class Scenario:
         options = {name: value for name, value in rest if name not in REPLY_FIELDS}
         expected = {"error": None} | {name: value for name, value in rest if name in REPLY_FIELDS}
         is_repeated = options.pop("eventually", False)
+        if options.pop("any_reply", False):
+            expected = {}
         replies = []
 
         def matches() -> bool:
@@ -111,8 +116,20 @@ class Scenario:
     def connect(self, timeout_ms: int) -> Json:
         endpoints = self._proxies.endpoints
         return self._driver.request(
-            "connect", endpoints=endpoints, secret=self._secret, timeout_ms=timeout_ms
+            "connect",
+            endpoints=endpoints,
+            secret_file=str(self._secret_file),
+            timeout_ms=timeout_ms,
         )
+
+    def derive(self, _: None) -> Json:
+        return self._driver.request("derive", secret=self._secret_file.read_text())
+
+    def together(self, text: str, count: int) -> Json:
+        return self._driver.request("together", query=template(text), count=count)
+
+    def key(self, action: str) -> None:
+        {"replace": self._replace_key, "unmount": self._secret_file.unlink}[action]()
 
     def query(self, text: str, values: Json | None = None, **options: str) -> Json:
         return self._driver.request("query", query=template(text, values), **options)
@@ -166,12 +183,15 @@ class Scenario:
         times: float = 1,
         *,
         kill_leader: bool = False,
+        replace_key: bool = False,
     ) -> None:
         previous = self._proxies.fault
         assert previous is None or previous.times in (0, math.inf), f"{previous} did not occur"
         self._proxies.fault = kind and Fault(kind, path, times)
         if kill_leader:
             self._proxies.fault.then = self._kill_leader
+        if replace_key:
+            self._proxies.fault.then = self._replace_key
 
     def connections(self, action: str) -> None:
         {"cut": self._proxies.cut, "silence": self._proxies.silence}[action]()
@@ -181,6 +201,14 @@ class Scenario:
         if self._proxies.subscribed is not None:
             self._members.move_leadership(self._proxies.subscribed)
         self._kill_leader()
+
+    def _replace_key(self) -> None:
+        """Write a new key to the file, and then revoke the former ones."""
+        former = self._admin.query("Key.all().map(.id).toArray()")
+        staged = self._secret_file.with_suffix(".new")
+        staged.write_text(wait_until(self._new_secret, "a key is created") + "\n")
+        staged.replace(self._secret_file)
+        self._admin.query("ids.forEach(id => Key.byId(id)!.delete())", ids=former)
 
     def _new_secret(self) -> str | None:
         """Try to create a key. It cannot list the members, so a client cannot bypass the proxies.
