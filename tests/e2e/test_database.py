@@ -101,12 +101,15 @@ def test_guide_gives_an_application_a_working_key(installed: Database, tmp_path:
     installed.create(deploy.manifest(installed.cluster, replicas=1))
     run_commands(installed, tmp_path, create)
     first_secret = storefront_secret(installed)
+    run_commands(installed, tmp_path, "kubectl create deployment storefront --image=x --replicas=0")
 
     output = run_commands(installed, tmp_path, "".join(others))
 
     assert "at review.fsl:2:" in output
     assert "delete collection `Review` and its documents" in output
     assert first_secret != storefront_secret(installed)
+    deployment = installed.cluster.get("deployment", "storefront", installed.namespace)
+    assert deployment["spec"]["template"]["metadata"]["annotations"]["secret-version"].isdecimal()
     assert ["tea", "permission_denied", "3"] == run_application(
         installed,
         installed.namespace,

@@ -57,6 +57,8 @@ class EventHandler:
         self.changes = changes
         self.needs_list = asyncio.Event()  # set when a watch starts, or has skipped an event
         self._unprotected: dict[Key, str] = {}  # the ID of each cluster without deletion protection
+        self._phases: dict[ObjectRef, str] = {}  # of the clusters and the restores
+        self._database_clusters: dict[ObjectRef, Key] = {}  # the cluster of each FaunaDatabase
 
     def enqueue(self, kind: str, item: Mapping[str, Any], *, deleted: bool = False) -> None:
         """Wake the reconcilers that depend on `item`, unless this version is already known."""
@@ -64,6 +66,7 @@ class EventHandler:
         cluster = _cluster_key(kind, item)
         if kind == "FaunaDatabase" and deleted:
             self._keep_tombstone(item)
+        self._track_databases(kind, item, cluster)  # The operator's own writes count here too.
         version = "" if deleted else metadata["resourceVersion"]
         if not self.changes.record(_object_ref(kind, metadata), version, cluster):
             return
@@ -93,6 +96,23 @@ class EventHandler:
         if msgspec.convert(item["spec"]["clusterRef"], DatabaseClusterRef).shared:
             self.changes.tombstones[object_key(item)] = item
             self._queue.wake("FaunaDatabase", *object_key(item))
+
+    def _track_databases(self, kind: str, item: Mapping[str, Any], cluster: Key) -> None:
+        """Wake a cluster's FaunaDatabases when its phase or that of one of its restores changes.
+
+        Their keys may be gone, and the cluster may have begun or ceased to accept writes.
+        """
+        ref = _object_ref(kind, item["metadata"])
+        if kind == "FaunaDatabase":
+            named = msgspec.convert(item["spec"]["clusterRef"], DatabaseClusterRef)
+            self._database_clusters[ref] = named.shared or (ref[1], named.name)
+        elif kind in ("FaunaCluster", "FaunaRestore"):
+            phase = (item.get("status") or {}).get("phase", "")
+            if phase != self._phases.get(ref, ""):
+                self._phases[ref] = phase
+                for database, its_cluster in self._database_clusters.items():
+                    if its_cluster == cluster and self.changes.is_known(database):
+                        self._queue.wake(*database)
 
     def _wake_owners(self, kind: str, metadata: Mapping[str, Any], *, deleted: bool) -> None:
         namespace = metadata.get("namespace", "")
@@ -136,6 +156,10 @@ class EventHandler:
                 self._wake_clusters(cluster[0])
             else:
                 self._queue.wake("FaunaCluster", *cluster)
+        if kind in CUSTOM_KINDS:
+            for tracked in (self._phases, self._database_clusters):
+                for ref in [each for each in tracked if not self.changes.is_known(each)]:
+                    del tracked[ref]
 
     def resync(self, kind: str, item: Object) -> None:
         """Start a reconcile loop for a custom resource that needs one and has none.

@@ -824,3 +824,17 @@ def test_role_with_an_impossible_name_is_reported_as_missing(admin: Scenario) ->
     admin.spec["keys"][0]["role"] = "no such role!"
 
     assert "RoleNotFound" == admin.converge()["reason"]
+
+
+@pytest.mark.parametrize("reason", ["Restoring", "DiskFull", "LeaseExpired"])
+def test_database_is_ready_only_while_its_cluster_accepts_writes(
+    shop: Scenario, reason: str
+) -> None:
+    (available,) = shop.kube.objects["FaunaCluster", "orders"]["status"]["conditions"]
+    available.update(status="False", reason=reason)
+    refusing = shop.converge()
+    available.update(status="True", reason="QuorumHealthy")
+
+    assert ("False", "ClusterUnavailable") == (refusing["status"], refusing["reason"])
+    assert reason in refusing["message"]
+    assert "True" == shop.converge()["status"]

@@ -15,6 +15,8 @@ from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment
 
+AVAILABLE = {"type": "Available", "status": "True", "reason": "QuorumHealthy"}
+
 
 class PortClient(DatabaseClient):
     """A client for a member that does not listen on the standard port."""
@@ -55,7 +57,7 @@ class Kubernetes(BackupEnvironment):
             return self.objects[kind, name]
 
         role = {"role": "Primary", "internal": {"confirmationCode": "primary-0123abcd"}}
-        status = {"clusterID": "ab", "incarnation": 1, **role}
+        status = {"clusterID": "ab", "incarnation": 1, "conditions": [dict(AVAILABLE)], **role}
         spec = {"storage": {"size": "1Gi"}, "tls": {"mode": "Disabled"}}
         cluster = put(names.KIND, "orders", {}, spec=spec, status=status)
         labels = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}

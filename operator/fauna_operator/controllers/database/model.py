@@ -236,7 +236,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     `primary` identifies the cluster's current period as a primary, and changes with every promotion
     and incarnation, and with the UID of a tenant's namespace. It is "" if the cluster is a standby
-    or its role is unknown.
+    or its role is unknown. `refuses_writes` is set unless the cluster reports that it accepts them.
     """
 
     secrets: dict[str, KeySecret] = {}
@@ -245,6 +245,7 @@ class Observation(msgspec.Struct, frozen=True):
     is_managed: bool = True
     is_protected: bool = False  # the cluster has `spec.deletionProtection`
     is_standby: bool = False
+    refuses_writes: Blocked | None = None
     primary: str = ""
     history: History = ("", "", 0)
     address: dict[str, str] = {}  # the value that every `KeySecret.address` should have

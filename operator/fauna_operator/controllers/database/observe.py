@@ -39,9 +39,9 @@ from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
 from fauna_operator.model.api.database import MODES, DuplicatesStatus
-from fauna_operator.model.conditions import is_ready
+from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.consent import History, reported_history
-from fauna_operator.model.enums import Reason
+from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
 from fauna_operator.model.tenant_ownership import OWNER
@@ -144,7 +144,11 @@ class Observer:
         status = cluster_status(found.resource)
         # The role also counts if no member is available.
         observed = _with_role(observed, status, found.grant)
-        observed = msgspec.structs.replace(observed, is_protected=cluster.spec.deletion_protection)
+        observed = msgspec.structs.replace(
+            observed,
+            is_protected=cluster.spec.deletion_protection,
+            refuses_writes=_write_refusal(database, status),
+        )
         if isinstance(found.connected, Blocked):
             return msgspec.structs.replace(observed, unavailable=found.connected), None
         connection, ca_pem = found.connected
@@ -447,6 +451,18 @@ def _with_role(observed: Observation, status: ClusterStatus, grant: Grant | None
     if primary and grant:  # a deletion in an earlier namespace of this name must not apply
         primary += f"/{grant.tenant.uid}"
     return msgspec.structs.replace(observed, is_standby=role == names.STANDBY, primary=primary)
+
+
+def _write_refusal(database: Database, status: ClusterStatus) -> Blocked | None:
+    """Return a blocker unless the cluster is Available. A leader serves reads before that."""
+    available = find_condition(status, ConditionType.AVAILABLE)
+    if available.get("status") == "True":
+        return None
+    message = (
+        f"FaunaCluster {database.cluster_ref.name} does not accept writes "
+        f"({available.get('reason', 'no status')}); see its condition Available"
+    )
+    return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
 
 
 def _schema_failure(error: OperatorError) -> Blocked:

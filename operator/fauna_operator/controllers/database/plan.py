@@ -168,6 +168,9 @@ def _steps(database: Database, observed: Observation, consent: Consent | None, n
         yield from _settings_and_schema(database, contents, consent)
         # A schema problem is reported first, because it is the usual cause of a missing role.
         yield from (step for step in key_steps if isinstance(step, Blocked))
+        # This holds back no action, because a full disk still allows the deletion of a key.
+        if observed.refuses_writes is not None:
+            yield observed.refuses_writes
 
 
 def _settings_and_schema(database: Database, contents: Contents, consent: Consent | None) -> Steps:

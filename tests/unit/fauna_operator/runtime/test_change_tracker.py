@@ -388,6 +388,46 @@ def test_accepted_restore_wakes_its_cluster() -> None:
     assert ["FaunaRestore default/r", "FaunaCluster default/a"] == queue.names
 
 
+@pytest.mark.parametrize("is_own_write", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "spec"),
+    [
+        ("FaunaCluster", {}),
+        ("FaunaRestore", {"target": {"inPlace": {"clusterRef": {"name": "a"}}}}),
+        ("FaunaRestore", {"target": {"database": {"clusterRef": {"name": "a"}}}}),
+    ],
+)
+def test_new_phase_of_a_cluster_or_its_restore_wakes_its_databases(
+    kind: str, spec: dict[str, Any], is_own_write: bool
+) -> None:
+    """Without this, the Secrets keep their invalid keys until the next periodic reconcile."""
+    queue = RecordingQueue()
+    handler = EventHandler(queue, ChangeTracker())
+    for namespace, name, cluster in (
+        ("default", "local", "a"),
+        ("default", "neighbour", "b"),
+        ("web", "tenant", "default/a"),
+        ("web", "namesake", "a"),
+        ("default", "deleted", "a"),
+    ):
+        database = item(name, {"clusterRef": {"name": cluster}})
+        database["metadata"]["namespace"] = namespace
+        handler.enqueue("FaunaDatabase", database)
+    handler.enqueue("FaunaDatabase", database, deleted=True)
+    woken = []
+    for version, phase in enumerate(("Restoring", "Restoring", "Completed"), 1):
+        changed = {**item("a", spec), "status": {"phase": phase}}
+        changed["metadata"]["resourceVersion"] = str(version)
+        if is_own_write:
+            handler.changes.record_own_write((kind, "default", "a"), str(version - 1), str(version))
+        queue.names.clear()
+        handler.enqueue(kind, changed)
+        woken.append([name for name in queue.names if name.startswith("FaunaDatabase")])
+
+    own = ["FaunaDatabase default/local", "FaunaDatabase web/tenant"]
+    assert [own, [], own] == woken
+
+
 @pytest.mark.parametrize("change", ["watched", "missing from a list"])
 def test_changed_store_invalidates_and_wakes_the_clusters_of_its_namespace(
     changes: ChangeTracker, change: str

@@ -66,6 +66,7 @@ class Site:
         self.cluster["spec"] = spec | {flag: flag in state for flag in ("paused", "hibernated")}
         self.cluster["spec"]["deletionProtection"] = "protected" in state
         self.cluster["status"] = {"clusterID": "ab", "incarnation": self.incarnation}
+        self.cluster["status"]["conditions"] = [{"type": "Available", "status": "True"}]
         if "unknown" not in state:
             code = f"{role.lower()}-{self.changes:08x}"
             self.cluster["status"] |= {"role": role, "internal": {"confirmationCode": code}}
