@@ -16,7 +16,7 @@ import time
 from typing import Any
 
 from bench.compare.measure import DEFERRED_WORK_S, cpu_s
-from bench.failover import save_result
+from bench.compare.results import save_dated
 
 from faunadb.server.process.memory import anonymous_bytes
 from support.process.archive import create_backup
@@ -45,7 +45,7 @@ def main() -> None:
         "members": options.members,
         "runs": [measure(documents, options.members) for documents in options.documents],
     }
-    save_result(result, "restore-database")
+    save_dated(result, "restore-database")
 
 
 def measure(documents: int, count: int) -> dict[str, Any]:

@@ -7,7 +7,7 @@ hypervisor takes from a virtual machine, which its user cannot prevent.
 
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -60,9 +60,21 @@ def others_cpu_s(table: Mapping[int, Process], benchmark: int) -> float:
 
 
 @contextmanager
-def recording_other_load(row: dict[str, Any]) -> Iterator[None]:
-    """Set `other_cores` in `row` to the mean number of cores that other programs use meanwhile."""
-    start_s, before_s = time.monotonic(), others_cpu_s(processes(), os.getpid())
+def recording_other_load(
+    row: dict[str, Any], daemons: Callable[[], Iterable[int]] = tuple
+) -> Iterator[None]:
+    """Set `other_cores` in `row` to the mean number of cores that other programs use meanwhile.
+
+    `daemons` returns the processes that belong to the benchmark without being its descendants.
+    """
+
+    def total_s() -> float:
+        table = processes()
+        for pid in daemons():
+            table.pop(pid, None)
+        return others_cpu_s(table, os.getpid())
+
+    start_s, before_s = time.monotonic(), total_s()
     yield
-    used_s = max(0.0, others_cpu_s(processes(), os.getpid()) - before_s)
+    used_s = max(0.0, total_s() - before_s)
     row["other_cores"] = round(min(used_s / (time.monotonic() - start_s), os.cpu_count() or 1), 2)

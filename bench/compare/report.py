@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from bench import scaling_report
+from bench import operations_report, scaling_report
 from bench.compare import publication, results
 from bench.compare.charts import COLOURS, bar_chart, number
 from bench.compare.figures import (
@@ -127,6 +127,8 @@ class Report:
             "front-page": self._summary(self._front_page_rows()),
             "summary": self._summary(SUMMARY),
             "scaling": _scaling(scaling_report.read()),
+            "operations": operations_report.section(results.read(operations_report.RESULTS))
+            or NOT_MEASURED,
             "basic": self._compared("basic", speed, BASIC, "per_second"),
             "basic-cpu": self._table(f"{cpu} per operation", BASIC, "cpu_us"),
             "latency": self._latency(),
@@ -288,6 +290,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parts = results.read(options.results)
     if not options.preview and (objections := publication.objections(parts)):
         print(publication.explain(objections), file=sys.stderr)
+        return 1
+    refused = list(operations_report.objections(results.read(operations_report.RESULTS)))
+    if not options.preview and refused:
+        print(*refused, f"Repeat them with: {operations_report.COMMAND}", sep="\n", file=sys.stderr)
         return 1
     report, page = Report(parts), options.preview or PAGE
     page.write_text(report.page(PAGE.read_text()))

@@ -29,6 +29,14 @@ def save(path: Path, name: str, part: Part) -> None:
     unfinished.replace(path)
 
 
+def save_dated(result: Part, name: str) -> None:
+    """Print a result that no page shows, and save it in a file with its `date` and `name`."""
+    path = RESULTS.with_name(f"{result['date'].replace(':', '')[:15]}-{name}.json")
+    path.write_text(json.dumps(result, indent=1) + "\n")
+    print(json.dumps(result, indent=1))
+    print(f"written to {path.relative_to(ROOT)}")
+
+
 def now() -> str:
     return dt.datetime.now(dt.UTC).isoformat(timespec="seconds")
 

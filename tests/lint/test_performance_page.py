@@ -68,6 +68,47 @@ def test_recorded_results_can_be_published(report: ModuleType) -> None:
     assert not recorded or {} == report.publication.objections(recorded)
 
 
+def test_recorded_operations_can_be_published(report: ModuleType) -> None:
+    recorded = report.results.read(report.operations_report.RESULTS)
+
+    assert [] == list(report.operations_report.objections(recorded))
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        (lambda parts: parts.pop("move"), "it has not run"),
+        (lambda parts: parts["move"].update(commit="def"), "`commit` was def"),
+        (lambda parts: parts["move"].update(commit="abc (modified)"), "uncommitted"),
+        (lambda parts: parts["move"].update(megabytes=1), "`megabytes` was 1"),
+        (lambda parts: parts["move"].update(other_cores=1), "used 1 cores"),
+    ],
+)
+def test_generator_refuses_operations_of_a_mixed_or_disturbed_run(
+    report: ModuleType,
+    tmp_path: Path,
+    *,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    change: Callable[[Parts], object],
+    reason: str,
+) -> None:
+    operations = report.operations_report
+    monkeypatch.setattr(report, "PAGE", tmp_path / "missing.md")
+    monkeypatch.setattr(operations, "RESULTS", tmp_path / "operations.json")
+    conditions = {"date": "2030", "commit": "abc", "megabytes": 10, "processors": 2}
+    figures = {"duration_s": 8.2, "pause_s": 0.44, "failed_writes": 0, "driver_failed_writes": 3}
+    measured = {name: conditions | figures | {"other_cores": 0} for name in operations.TITLES}
+    assert [] == list(operations.objections(measured))
+    assert "| Kill the leader | 8 s | 0.4 s | 0 | 3 |" in operations.section(measured)
+    change(measured)
+    for name, part in measured.items():
+        report.results.save(operations.RESULTS, name, part)
+
+    assert 1 == report.main([])
+    assert re.search(f"move cannot be published: .*{reason}", capsys.readouterr().err)
+
+
 def test_comparison_and_scaling_were_measured_on_one_commit(report: ModuleType) -> None:
     scaling = report.scaling_report.read()
     recorded = report.results.read(report.results.RESULTS)

@@ -45,6 +45,29 @@ def container_id(site: Database, pod: str) -> str:
     return next((str(status["containerID"]) for status in found if status["ready"]), "")
 
 
+def restart_container(
+    workload: Workload, site: Database, pod: str, end: Callable[[str, str], None]
+) -> None:
+    """End a pod's container, and wait until the next one is ready."""
+    before = wait_for(pod, lambda: container_id(site, pod) or None, seconds_max=TIMEOUT_S)
+    with workload.fault(f"restart of {pod}"):
+        end(site.namespace, pod)
+    wait_for(
+        f"{pod} to restart",
+        lambda: container_id(site, pod) not in ("", before),
+        seconds_max=TIMEOUT_S,
+        every=0.5,
+    )
+
+
+def replace_lost_volume(workload: Workload, site: Database, pod: str) -> None:
+    """Erase a voter's volume, and wait until it is no longer a voter."""
+    topology = Topology(site)
+    with workload.fault(f"loss of the data of {pod}"):
+        empty_directory(topology, pod)
+    topology.await_true(f"{pod} to be replaced", lambda: pod not in topology.voters())
+
+
 class Steps:
     """The steps on two running sites, whose roles change with each switchover."""
 
@@ -86,15 +109,15 @@ class Steps:
         return {f"{site.namespace}/{pod}": container_id(site, pod) for site, pod in pods}
 
     def kill_member(self, workload: Workload) -> None:
-        self._restart(workload, *self._member(may_be_spared=False), self._faults.kill)
+        restart_container(workload, *self._member(may_be_spared=False), self._faults.kill)
 
     def delete_pod(self, workload: Workload) -> None:
-        self._restart(workload, *self._member(may_be_spared=False), self._faults.delete)
+        restart_container(workload, *self._member(may_be_spared=False), self._faults.delete)
 
     def kill_operator(self, workload: Workload) -> None:
         west = self._sites.west
         [pod] = pod_names(west.cluster, west.namespace, OPERATOR)
-        self._restart(workload, west, pod, self._faults.kill)
+        restart_container(workload, west, pod, self._faults.kill)
 
     def pause_member(self, workload: Workload) -> None:
         site, pod = self._member(may_be_spared=True)
@@ -108,11 +131,7 @@ class Steps:
             time.sleep(FAULT_S)
 
     def lose_volume(self, workload: Workload) -> None:
-        site, pod = self._member(may_be_spared=False)
-        topology = Topology(site)
-        with workload.fault(f"loss of the data of {pod}"):
-            empty_directory(topology, pod)
-        topology.await_true(f"{pod} to be replaced", lambda: pod not in topology.voters())
+        replace_lost_volume(workload, *self._member(may_be_spared=False))
 
     def scale(self, workload: Workload) -> None:
         topology = Topology(self._rng.choice((self.primary, self.standby)))
@@ -171,20 +190,6 @@ class Steps:
         site = self._rng.choice((self.primary, self.primary, self.standby))
         voters = sorted(Topology(site).voters(), key=deploy.member_id)
         return site, self._rng.choice(voters if may_be_spared else voters[1:])
-
-    def _restart(
-        self, workload: Workload, site: Database, pod: str, end: Callable[[str, str], None]
-    ) -> None:
-        """End a pod's container, and wait until the next one is ready."""
-        before = wait_for(pod, lambda: container_id(site, pod) or None, seconds_max=TIMEOUT_S)
-        with workload.fault(f"restart of {pod}"):
-            end(site.namespace, pod)
-        wait_for(
-            f"{pod} to restart",
-            lambda: container_id(site, pod) not in ("", before),
-            seconds_max=TIMEOUT_S,
-            every=0.5,
-        )
 
     def _delete_old_backups(self, site: Database) -> None:
         backups = site.cluster.api.items(BackupEnv(site, self._sites.server).path("faunabackups"))

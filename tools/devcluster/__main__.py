@@ -18,7 +18,7 @@ from devcluster import deploy, requirements, sizes
 from devcluster.api import Json
 from devcluster.cluster import RESTRICTED, Cluster
 from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
-from devcluster.paths import run_folder
+from devcluster.paths import cluster_folder, run_folder
 from devcluster.progress import say, stage
 from devcluster.providers import lifecycle
 from devcluster.providers.kind.cluster import CONFIG_FILE
@@ -130,10 +130,6 @@ def status() -> None:
     for folder in found:
         state = "runs" if lifecycle.is_complete(folder) else "is incomplete: `make down` removes it"
         print(f"{folder.name}: {state}")
-
-
-def cluster_folder() -> Path:
-    return run_folder() / "run"
 
 
 def clusters() -> list[Path]:

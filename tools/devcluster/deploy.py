@@ -168,10 +168,12 @@ class Database:
 
     def secret(self) -> str:
         """Return the root secret that the operator generated."""
-        found = self.cluster.api.get(
-            f"/api/v1/namespaces/{self.namespace}/secrets/{self.name}-root"
-        )
-        return base64.b64decode(found["data"]["secret"]).decode()
+        return self.secret_entry(f"{self.name}-root", "secret")
+
+    def secret_entry(self, secret: str, entry: str) -> str:
+        """Return the text of an entry of a Secret in the cluster's namespace."""
+        found = self.cluster.api.get(f"/api/v1/namespaces/{self.namespace}/secrets/{secret}")
+        return base64.b64decode(found["data"][entry]).decode()
 
     def ca_file(self) -> str | None:
         """Save the published CA certificates and return the path, or None if TLS is disabled."""

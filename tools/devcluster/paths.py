@@ -25,6 +25,11 @@ def run_folder() -> Path:
     return Path(os.environ.get("FAUNA_RUN") or REPOSITORY / ".run")
 
 
+def cluster_folder() -> Path:
+    """Return the folder of the cluster of `make run`."""
+    return run_folder() / "run"
+
+
 def is_on_overlay(folder: Path, mounts: Path = Path("/proc/mounts")) -> bool:
     """Return whether a folder is on an overlay file system, which cannot hold another one."""
     kinds = {line.split()[1]: line.split()[2] for line in mounts.read_text().splitlines()}

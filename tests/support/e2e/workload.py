@@ -110,6 +110,7 @@ class Workload:
         self._pacing = Pacing(is_paced=is_paced)
         self._endpoints, self._secret, self._ca_file = endpoints, secret, ca_file
         self._clients, self._seed = clients, seed
+        self._own_clients = {f"client-{number}" for number in range(0, clients, 2)}
         self._registers = [str(1000 + number) for number in range(registers)]
         self._accounts = [str(1000 + number) for number in range(accounts)]
         self.history: list[Operation] = []  # appends are atomic
@@ -118,6 +119,9 @@ class Workload:
         self._causes: dict[int, str] = {}  # of the failed operations, by start time
         self._numbers = itertools.count(1)  # no value is written twice
         self._stopped = threading.Event()
+        self._resumed = threading.Event()
+        self._resumed.set()
+        self._turns = threading.Semaphore(clients)  # a client holds one during each operation
         self._errors: list[BaseException] = []
         self._threads: list[threading.Thread] = []
         self._has_moved = False
@@ -173,6 +177,18 @@ class Workload:
         yield fault
         fault.ended = time.monotonic_ns()
 
+    @contextlib.contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Let no operation run during the block. The clients keep their sessions."""
+        self._resumed.clear()
+        for _ in range(self._clients):
+            self._turns.acquire()
+        try:
+            yield
+        finally:
+            self._turns.release(self._clients)
+            self._resumed.set()
+
     def run_until(self, *, writes: int, timeout_s: float = TIMEOUT_S) -> None:
         """Wait for `writes` more acknowledged writes. Fail after `timeout_s` without one."""
         goal = self.acknowledged() + writes
@@ -208,9 +224,11 @@ class Workload:
             default=float("inf"),
         )
 
-    def longest_write_gap_s(self) -> float:
-        """Return the longest time without an acknowledged write."""
+    def longest_write_gap_s(self, since: int | None = None) -> float:
+        """Return the longest time without an acknowledged write, optionally from a time on."""
         ends = sorted(o.end for o in self.history if _is_write(o))
+        if since is not None:
+            ends = [since, *(end for end in ends if end > since)]
         return max(((b - a) / 1e9 for a, b in itertools.pairwise(ends)), default=float("inf"))
 
     def writes_per_s(self, began: int, ended: int) -> float:
@@ -221,12 +239,20 @@ class Workload:
 
     def client_failures(self) -> list[str]:
         """Return the operations that failed in `fauna_client` threads despite its retries."""
-        names = {f"client-{number}" for number in range(0, self._clients, 2)}
         return [
             f"{o.kind} {o.outcome} {self._causes[o.start]}"
             for o in self.history
-            if o.start in self._causes and o.client in names
+            if o.start in self._causes and o.client in self._own_clients
         ]
+
+    def failed_writes(self, since: int) -> tuple[int, int]:
+        """Count the writes that have failed since a time, for `fauna_client` and for the driver."""
+        failed = [
+            o.client in self._own_clients
+            for o in self.history
+            if o.kind in _WRITES and o.end > since and o.start in self._causes
+        ]
+        return failed.count(True), failed.count(False)
 
     def in_flight(self, fault: Fault) -> int:
         """Return how many writes were in flight when the fault began."""
@@ -311,8 +337,10 @@ class Workload:
         try:
             with contextlib.closing(self._session(number)) as session:
                 client = self._client(session, f"client-{number}")
-                while not self._stopped.is_set():
-                    if not self._run_random_operation(client, rng):
+                while self._resumed.wait() and not self._stopped.is_set():
+                    with self._turns:
+                        has_result = self._run_random_operation(client, rng)
+                    if not has_result:
                         self._stopped.wait(_RETRY_DELAY_S)
                     self._pacing.pause()
         except BaseException as error:  # noqa: BLE001 - reported by `stop`
