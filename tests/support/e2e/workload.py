@@ -110,7 +110,6 @@ class Workload:
         self._pacing = Pacing(is_paced=is_paced)
         self._endpoints, self._secret, self._ca_file = endpoints, secret, ca_file
         self._clients, self._seed = clients, seed
-        self._own_clients = {f"client-{number}" for number in range(0, clients, 2)}
         self._registers = [str(1000 + number) for number in range(registers)]
         self._accounts = [str(1000 + number) for number in range(accounts)]
         self.history: list[Operation] = []  # appends are atomic
@@ -231,6 +230,15 @@ class Workload:
             ends = [since, *(end for end in ends if end > since)]
         return max(((b - a) / 1e9 for a, b in itertools.pairwise(ends)), default=float("inf"))
 
+    def failed_writes(self, since: int) -> tuple[int, int]:
+        """Count the writes that have failed since a time, for `fauna_client` and for the driver."""
+        parities = [
+            int(o.client.removeprefix("client-")) % 2
+            for o in self.history
+            if o.kind in _WRITES and o.end > since and o.start in self._causes
+        ]
+        return parities.count(0), parities.count(1)
+
     def writes_per_s(self, began: int, ended: int) -> float:
         """Return the rate of acknowledged writes between two `time.monotonic_ns()` values."""
         return sum(began < o.end <= ended for o in self.history if _is_write(o)) / (
@@ -239,20 +247,12 @@ class Workload:
 
     def client_failures(self) -> list[str]:
         """Return the operations that failed in `fauna_client` threads despite its retries."""
+        names = {f"client-{number}" for number in range(0, self._clients, 2)}
         return [
             f"{o.kind} {o.outcome} {self._causes[o.start]}"
             for o in self.history
-            if o.start in self._causes and o.client in self._own_clients
+            if o.start in self._causes and o.client in names
         ]
-
-    def failed_writes(self, since: int) -> tuple[int, int]:
-        """Count the writes that have failed since a time, for `fauna_client` and for the driver."""
-        failed = [
-            o.client in self._own_clients
-            for o in self.history
-            if o.kind in _WRITES and o.end > since and o.start in self._causes
-        ]
-        return failed.count(True), failed.count(False)
 
     def in_flight(self, fault: Fault) -> int:
         """Return how many writes were in flight when the fault began."""
