@@ -118,6 +118,9 @@ class Workload:
         self._causes: dict[int, str] = {}  # of the failed operations, by start time
         self._numbers = itertools.count(1)  # no value is written twice
         self._stopped = threading.Event()
+        self._resumed = threading.Event()
+        self._resumed.set()
+        self._turns = threading.Semaphore(clients)  # a client holds one during each operation
         self._errors: list[BaseException] = []
         self._threads: list[threading.Thread] = []
         self._has_moved = False
@@ -173,6 +176,18 @@ class Workload:
         yield fault
         fault.ended = time.monotonic_ns()
 
+    @contextlib.contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Let no operation run during the block. The clients keep their sessions."""
+        self._resumed.clear()
+        for _ in range(self._clients):
+            self._turns.acquire()
+        try:
+            yield
+        finally:
+            self._turns.release(self._clients)
+            self._resumed.set()
+
     def run_until(self, *, writes: int, timeout_s: float = TIMEOUT_S) -> None:
         """Wait for `writes` more acknowledged writes. Fail after `timeout_s` without one."""
         goal = self.acknowledged() + writes
@@ -208,10 +223,21 @@ class Workload:
             default=float("inf"),
         )
 
-    def longest_write_gap_s(self) -> float:
-        """Return the longest time without an acknowledged write."""
+    def longest_write_gap_s(self, since: int | None = None) -> float:
+        """Return the longest time without an acknowledged write, optionally from a time on."""
         ends = sorted(o.end for o in self.history if _is_write(o))
+        if since is not None:
+            ends = [since, *(end for end in ends if end > since)]
         return max(((b - a) / 1e9 for a, b in itertools.pairwise(ends)), default=float("inf"))
+
+    def failed_writes(self, since: int) -> tuple[int, int]:
+        """Count the writes that have failed since a time, for `fauna_client` and for the driver."""
+        parities = [
+            int(o.client.removeprefix("client-")) % 2
+            for o in self.history
+            if o.kind in _WRITES and o.end > since and o.start in self._causes
+        ]
+        return parities.count(0), parities.count(1)
 
     def writes_per_s(self, began: int, ended: int) -> float:
         """Return the rate of acknowledged writes between two `time.monotonic_ns()` values."""
@@ -311,8 +337,10 @@ class Workload:
         try:
             with contextlib.closing(self._session(number)) as session:
                 client = self._client(session, f"client-{number}")
-                while not self._stopped.is_set():
-                    if not self._run_random_operation(client, rng):
+                while self._resumed.wait() and not self._stopped.is_set():
+                    with self._turns:
+                        has_result = self._run_random_operation(client, rng)
+                    if not has_result:
                         self._stopped.wait(_RETRY_DELAY_S)
                     self._pacing.pause()
         except BaseException as error:  # noqa: BLE001 - reported by `stop`
