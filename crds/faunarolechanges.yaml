@@ -68,7 +68,7 @@ spec:
             type: object
           spec:
             description: >-
-              The operation to carry out once. Only `confirm` can be set after the creation.
+              The operation to carry out once. Only `confirm` and `token` can be added later.
             type: object
             required:
             - clusterRef
@@ -105,7 +105,10 @@ spec:
                 - OverrideLease
               token:
                 description: >-
-                  For `Promote`: the `status.standby.demotionToken` of the demoted source.
+                  For `Promote`: the `status.standby.demotionToken` of the demoted source. To
+                  shorten a switchover, create the request without it before the demotion, and
+                  add it together with `confirm`. Such a request offers its code only while
+                  the standby is replaying.
                 type: string
                 minLength: 1
                 maxLength: 512
@@ -149,18 +152,20 @@ spec:
             x-kubernetes-validations:
             - rule: >-
                 self.clusterRef == oldSelf.clusterRef && self.operation == oldSelf.operation
-                && self.force == oldSelf.force && self.timeout == oldSelf.timeout && (has(self.token)
-                ? self.token : '') == (has(oldSelf.token) ? oldSelf.token : '') && (has(self.targetTime)
+                && self.force == oldSelf.force && self.timeout == oldSelf.timeout && (!has(oldSelf.token)
+                || (has(self.token) && self.token == oldSelf.token)) && (has(self.targetTime)
                 ? self.targetTime : '') == (has(oldSelf.targetTime) ? oldSelf.targetTime : '')
               message: >-
-                only confirm can be set later; create another FaunaRoleChange
+                only confirm and a missing token can be set later; create another FaunaRoleChange
             - rule: >-
                 !has(oldSelf.confirm) || (has(self.confirm) && self.confirm == oldSelf.confirm)
               message: >-
                 confirm cannot be changed once it is set; to cancel, delete the FaunaRoleChange
-            - rule: has(self.token) == (self.operation == 'Promote')
+            - rule: >-
+                self.operation == 'Promote' ? has(self.token) || !has(self.confirm) : !has(self.token)
               message: >-
-                the operation Promote requires token, and no other operation accepts it
+                the operation Promote requires token when it is confirmed, and no other operation
+                accepts it
             - rule: '!has(self.targetTime) || self.operation == ''Failover'''
               message: targetTime requires the operation Failover
             - rule: >-

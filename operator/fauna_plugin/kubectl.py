@@ -49,6 +49,11 @@ class Kubectl:
         """Return a copy with a different `program`, `namespace` or `context`."""
         return Kubectl(**{**self._options, **overrides})
 
+    @property
+    def context(self) -> str:
+        """The kubeconfig context that was chosen, or ""."""
+        return self._options["context"]
+
     def namespace(self) -> str:
         """Return the namespace in which commands run."""
         current = ("config", "view", "--minify", "-o", "jsonpath={..namespace}")
@@ -94,6 +99,19 @@ class Kubectl:
                 return []
             raise
         return found
+
+    def is_allowed(self, verb: str, kind: str) -> bool:
+        """Return whether RBAC lets the user do this in the namespace. Raises `Refused`."""
+        attributes = {"verb": verb, "namespace": self.namespace()}
+        attributes["resource"], _, attributes["group"] = kind.partition(".")
+        review = {
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SelfSubjectAccessReview",
+            "spec": {"resourceAttributes": attributes},
+        }
+        path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+        response = self.text("create", "--raw", path, "-f", "-", stdin=json.dumps(review))
+        return bool(json.loads(response)["status"]["allowed"])
 
     def create(self, manifest: Manifest) -> Manifest:
         """Create an object and return it as stored."""

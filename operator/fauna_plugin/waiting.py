@@ -12,6 +12,9 @@ from fauna_plugin.kubectl import NotFound, Refused
 from faunadb.cli.output import show_result
 
 POLL_S = 1.0
+# A short wait polls more often, so that it adds only about a tenth to the time of the operation.
+POLL_S_MIN = 0.1
+POLL_SHARE = 0.1
 API_OUTAGE_S_MAX = 60.0
 PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
 UNSEEN_S_MAX = 5.0  # a running operator writes a status sooner
@@ -59,7 +62,7 @@ def wait_with_progress(
             click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
             printed = line
             printed_at_s = now
-        time.sleep(POLL_S)
+        time.sleep(min(POLL_S, max(POLL_S_MIN, POLL_SHARE * (now - started_s))))
 
 
 def follow_to_end(

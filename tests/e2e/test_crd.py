@@ -167,7 +167,7 @@ def role_change(**spec: Any) -> str:
 
 INVALID_ROLE_CHANGES = [
     ({"operation": "Fence"}, "spec.operation"),
-    ({"operation": "Promote"}, "Promote requires token"),
+    ({"operation": "Promote", "confirm": "promote-0123456789"}, "Promote requires token"),
     ({"token": "t"}, "no other operation accepts it"),
     ({"operation": "Reseed", "targetTime": TIME}, "targetTime requires the operation Failover"),
     ({"operation": "UndoDemotion", "force": True}, "force requires the operation"),
@@ -195,13 +195,30 @@ def test_role_change_is_immutable_except_that_it_can_be_confirmed_once(
     kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=role_change())
     changes = {"clusterRef": {"name": "other"}, "operation": "Demote", "force": True}
     for key, value in {**changes, "timeout": "1h", "targetTime": TIME}.items():
-        with pytest.raises(CommandFailed, match="only confirm can be set later"):
+        with pytest.raises(CommandFailed, match="only confirm and a missing token can be set"):
             patch(**{key: value})
 
     patch(confirm=CODE)
     for code in (None, CODE.replace("0", "f")):
         with pytest.raises(CommandFailed, match="confirm cannot be changed"):
             patch(confirm=code)
+
+
+def test_promotion_gets_its_token_once_and_no_later_than_its_confirmation(
+    kubernetes: Cluster, namespace: str
+) -> None:
+    def patch(**spec: Any) -> None:
+        where = ("-n", namespace, "faunarolechange", "change")
+        kubernetes.kubectl("patch", *where, "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=role_change(operation="Promote"))
+    with pytest.raises(CommandFailed, match="requires token when it is confirmed"):
+        patch(confirm=CODE)
+
+    patch(confirm=CODE, token="t")
+    for token in (None, "other"):
+        with pytest.raises(CommandFailed, match="only confirm and a missing token can be set"):
+            patch(token=token)
 
 
 def test_restore_is_immutable_except_that_it_can_be_confirmed_once(

@@ -68,14 +68,16 @@ def clients(site: Database, *, is_paced: bool = False) -> Iterator[Workload]:
     workload.assert_linearizable(acknowledged_min=WRITES)
 
 
-def switch(sites: Sites, workload: Workload, commands: str, to: Database) -> None:
-    """Run the commands of a switchover under load, and move the clients to the new primary."""
-    destination = access(to)
+def switch(sites: Sites, workload: Workload, to: Database, commands: str = "") -> None:
+    """Switch over under load, and wait until the old primary follows."""
+    guide.await_ready_standby(to)
     workload.run_until(writes=WRITES)
-    with workload.fault(f"switchover to {to.namespace}"):
-        sites.run(commands)
-        workload.move(*destination)
+    guide.switch_over(sites, workload, to, commands)
     workload.run_until(writes=WRITES)
+    old = sites.east if to is sites.west else sites.west
+    assert_read_only(old)
+    # It follows only if its state hash equals the one with which the standby was promoted.
+    await_following(old)
 
 
 def fail_over(sites: Sites) -> None:
@@ -117,13 +119,8 @@ def test_standby_follows_switches_over_and_back_and_fails_over(
         assert_read_only(west)
 
         with clients(east) as workload:
-            switch(sites, workload, guide.SWITCH_OVER, west)
-            assert_read_only(east)
-            sites.run(guide.FOLLOW_NEW_SOURCE)
-            # It follows only if its state hash equals the one with which the standby was promoted.
-            await_following(east)
-            switch(sites, workload, guide.SWITCH_BACK, east)
-        await_following(west)
+            switch(sites, workload, west)
+            switch(sites, workload, east)
 
         fail_over(sites)
         await_status(west, "a backup", lambda status: "backupName" in status["promotion"])
@@ -340,11 +337,8 @@ def test_fenced_failover_stops_a_running_primary_with_three_members_in_each_site
         sites.run(guide.ROTATE_FENCING_KEY)
 
         with clients(east) as workload:
-            switch(sites, workload, guide.SWITCH_OVER, west)
-            sites.run(guide.FOLLOW_NEW_SOURCE)
-            await_following(east)
-            switch(sites, workload, guide.SWITCH_BACK, east)
-        await_following(west)
+            switch(sites, workload, west)
+            switch(sites, workload, east)
 
         # A lost record stops the writes, until the lease is overridden or the record is claimed.
         (record,) = sites.server.data.glob("fencing/orders/*.primary")

@@ -249,6 +249,7 @@ def test_upgrade_under_load_with_standby_rollback_and_restore(
         assert_documents_intact(restored, MEGABYTES)
 
         # The token contains the state hash, so the switchover proves that the data is equal.
+        guide.await_ready_standby(west)
         sites.run(guide.SWITCH_OVER)
         assert_documents_intact(west, MEGABYTES)
 

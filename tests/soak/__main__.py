@@ -1,7 +1,7 @@
 """Run a primary and a standby on Kubernetes under load, with random faults and operations.
 
-The exit status is 1 if a step fails, a history is not linearizable, an invariant of the mixed
-workload is broken, or a resource keeps growing.
+The exit status is 1 if a step fails, a history is not linearizable, an operation of the Python
+client fails unexpectedly, an invariant of the mixed workload is broken, or a resource grows.
 """
 
 import argparse
@@ -20,10 +20,10 @@ from kind_test_helpers.fixture import shared_cluster
 from soak.mix import Mix, faunadb
 from soak.outages import Outages
 from soak.samples import Samples, Series, grown_objects, measure
-from soak.steps import MEGABYTES, MEMBERS, Steps, access
+from soak.steps import MEGABYTES, MEMBERS, Steps
 from support.e2e import sites as guide
 from support.e2e.documents import assert_documents_intact, fill
-from support.e2e.sites import Sites, await_status, two_sites
+from support.e2e.sites import Sites, access, await_status, two_sites
 from support.e2e.topology import Topology
 from support.e2e.workload import Workload
 
@@ -64,6 +64,7 @@ def run_round(steps: Steps, samples: Samples, seed: int, only: Sequence[str]) ->
                 samples.add(step.__name__, measure((steps.primary, steps.standby)))
             steps.finish_mix()
         workload.assert_linearizable()
+        assert [] == workload.client_failures(), workload.report()
     except BaseException:
         workload.save(run_folder() / "failures" / "soak.history.jsonl")
         raise

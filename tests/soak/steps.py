@@ -31,11 +31,6 @@ PEER_PORT = 7500
 BACKUPS_KEPT = 2
 
 
-def access(site: Database) -> tuple[list[str], str, str | None]:
-    """Return the endpoints, the secret and the CA file for the clients of a site."""
-    return site.endpoints_via_nodes(), site.secret(), site.ca_file()
-
-
 def container_id(site: Database, pod: str) -> str:
     """Return the ID of a pod's ready container, or "" if there is none."""
     path = f"/api/v1/namespaces/{site.namespace}/pods?fieldSelector=metadata.name={pod}"
@@ -153,13 +148,9 @@ class Steps:
 
     def switch_over(self, workload: Workload) -> None:
         """Switch roles with a token, which proves that both sites have the same data."""
-        sites, destination = self._sites, access(self.standby)
-        is_back = self.standby is sites.east
         self.finish_mix()  # It cannot change its endpoint.
-        with workload.fault(f"switchover to {self.standby.namespace}"):
-            sites.run(guide.SWITCH_BACK if is_back else guide.SWITCH_OVER)
-            workload.move(*destination)
-        sites.run(guide.FOLLOW_NEW_SOURCE)  # has an effect only the first time
+        guide.await_ready_standby(self.standby)
+        guide.switch_over(self._sites, workload, self.standby)
         self.primary, self.standby = self.standby, self.primary
         self.mix.start(self.primary)
         for site in (self.primary, self.standby):

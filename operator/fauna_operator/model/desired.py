@@ -11,7 +11,6 @@ from fauna_operator.model.api.cluster.data import Backups, Fencing, Standby
 from fauna_operator.model.api.cluster.members import (
     DEFAULT_IMAGE,
 )
-from fauna_operator.model.api.cluster.role import ClusterRole
 from fauna_operator.model.api.cluster.spec import Spec
 from fauna_operator.model.api.cluster.status import (
     Accepted,
@@ -23,6 +22,7 @@ from fauna_operator.model.api.cluster.status import (
     StoreMove,
     cluster_status,
     internal,
+    recorded_role,
     stored_role,
 )
 from fauna_operator.model.api.sources import BootstrapBackup, ExternalBackup
@@ -143,7 +143,7 @@ def _role_of_identity(status: ClusterStatus, accepted: Accepted) -> RoleStatus:
     """Return the role of a cluster that has adopted its volumes, until a leader reports it."""
     if not (status.get("bootstrapped") and accepted.backup):
         return RoleStatus()
-    role = msgspec.convert(internal(status).get("clusterRole", {}), ClusterRole)
+    role = recorded_role(status)
     if not role.is_primary:
         return RoleStatus("Standby")
     return RoleStatus("Primary", fencing=FencingStatus(required=role.fencing is not None))

@@ -7,14 +7,17 @@ import click
 from fauna_operator.model import names
 from fauna_operator.model.api.cluster.status import cluster_status, stored_role
 from fauna_operator.model.api.role_change import RoleOperation
-from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.enums import ConditionType, Reason
-from fauna_operator.model.objects import Object
 from fauna_plugin.arguments import cluster_argument
+from fauna_plugin.commands.switchover import switchover
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.lifecycle import get_awake
-from fauna_plugin.role_change import RoleChangeRequest, request_options
-from fauna_plugin.waiting import wait_with_progress
+from fauna_plugin.role_change import (
+    RoleChangeRequest,
+    accepts_writes,
+    await_token,
+    is_standby,
+    request_options,
+)
 from fauna_plugin.withdrawal import on_interrupt
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.output import output_option, show_result
@@ -25,7 +28,8 @@ from faunadb.cli.output import output_option, show_result
     cls=Group,
     epilog=examples("""
         # The sites are the namespaces east and west. Each needs the Secret s3 of
-        # `kubectl fauna backup --help`. For two Kubernetes clusters, add --context.
+        # `kubectl fauna backup --help`. For two Kubernetes clusters, add --context,
+        # and --to-context for the switchover.
         cat > stores.yaml <<EOF
         apiVersion: fauna.dev/v1beta1
         kind: FaunaObjectStore
@@ -63,8 +67,7 @@ from faunadb.cli.output import output_option, show_result
         kubectl fauna -n west status orders --wait
 
         # Switch over without losing a write, and let the old primary follow.
-        TOKEN=$(kubectl fauna -n east standby demote orders)
-        kubectl fauna -n west standby promote orders --token "$TOKEN"
+        kubectl fauna -n east standby switchover orders --to west/orders
         kubectl -n east patch faunacluster orders --type merge --patch-file /dev/stdin <<EOF
         spec:
           standby: {source: {storeRef: {name: west}, clusterName: west/orders}}
@@ -76,6 +79,9 @@ from faunadb.cli.output import output_option, show_result
 )
 def commands() -> None:
     """Switch or fail over to a standby cluster, and reseed one."""
+
+
+commands.add_command(switchover)
 
 
 @commands.command()
@@ -98,7 +104,8 @@ def demote(kubectl: Kubectl, name: str, timeout_s: int, *, force: bool, no_wait:
     result: dict[str, str | None] = {"request": None, "token": None}
     if role.role != names.STANDBY:
         request = RoleChangeRequest(kubectl, name, RoleOperation.DEMOTE)
-        result["request"] = request.run(timeout_s, no_wait=no_wait, force=force)
+        until = None if force else is_standby  # The token waits for the copies of the identity.
+        result["request"] = request.run(timeout_s, no_wait=no_wait, until=until, force=force)
     if force and not no_wait:
         click.echo(f"{name} is demoted", err=True)
     if force or no_wait:
@@ -106,30 +113,9 @@ def demote(kubectl: Kubectl, name: str, timeout_s: int, *, force: bool, no_wait:
         return
     advice = "Run this command again for its token, or run kubectl fauna standby undo-demotion."
     with on_interrupt(lambda: f"{name} is already demoted, and refuses writes. {advice}"):
-        token = _await_token(kubectl, name)
+        token = await_token(kubectl, name)
     click.echo(f"{name} is demoted, and all of its writes are archived. Its token is:", err=True)
     show_result({**result, "token": token}, token)
-
-
-def _await_token(kubectl: Kubectl, name: str) -> str:
-    def has_ended(cluster: Object) -> bool:
-        status = cluster_status(cluster)
-        ready, replaying = (
-            find_condition(status, kind, "False").get("reason")
-            for kind in (ConditionType.READY, ConditionType.REPLAYING)
-        )
-        # Ready has one of these reasons only if the operator does not expect a token.
-        expects_none = ready is not None and ready in (Reason.SPEC_CONTRADICTS_ROLE, replaying)
-        return expects_none or not stored_role(status).awaits_token
-
-    cluster = wait_with_progress(lambda: kubectl.get(CLUSTER, name), has_ended)
-    standby = stored_role(cluster_status(cluster)).standby
-    if standby is None or not standby.demotion_token:
-        raise Refused(
-            f"{name} was demoted, but has no token: it does not archive its log, or its data or "
-            f"role has changed since; see kubectl fauna status {name}"
-        )
-    return standby.demotion_token
 
 
 @commands.command()
@@ -188,7 +174,11 @@ def promote(
         request = RoleChangeRequest(kubectl, name, operation)
         fields = {"token": token, "targetTime": target_time, "force": force}
         result["request"] = request.run(
-            timeout_s, accept_data_loss=accept_data_loss, no_wait=no_wait, **fields
+            timeout_s,
+            accept_data_loss=accept_data_loss,
+            no_wait=no_wait,
+            until=accepts_writes,
+            **fields,
         )
         if no_wait:
             show_result(result)

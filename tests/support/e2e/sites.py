@@ -20,24 +20,29 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
 from kind_test_helpers.faults import Faults
 from support.e2e.backups import SECRET, TIMEOUT_S, backup_store
 from support.e2e.terminal import Terminal
+from support.e2e.workload import Fault, Workload
 from support.s3 import S3Server
 from support.yaml_text import load_yaml_documents
 
 GUIDE = (REPOSITORY / "docs/how-to/disaster-recovery.md").read_text()
 EXAMPLE = (REPOSITORY / "examples/standby.yaml").read_text()
 ENDPOINT = "http://minio.storage.svc:9000"
+LAG_S_MAX = 20  # `--max-lag`, less a step of the lag in the status
 # The guide's blocks of commands, in its order.
 (
     CREATE,
     LIST,
     SWITCH_OVER,
+    SWITCH_BETWEEN_CONTEXTS,
     FOLLOW_NEW_SOURCE,
     SWITCH_BACK,
+    SWITCH_IN_TWO_STEPS,
     UNDO_DEMOTION,
     FAIL_OVER,
     FORCE,
@@ -47,6 +52,7 @@ ENDPOINT = "http://minio.storage.svc:9000"
     RESEED_AFTER_GAP,
     REQUEST_BY_MANIFEST,
     CONFIRM_BY_MANIFEST,
+    SWITCH_BY_MANIFEST,
 ) = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 FENCING_GUIDE = (REPOSITORY / "docs/how-to/fencing.md").read_text()
 (
@@ -136,6 +142,38 @@ def two_sites(
             yield sites
     finally:
         cluster.kubectl("delete", "namespace", west.namespace, "--wait=false")
+
+
+def access(site: Database) -> tuple[list[str], str, str | None]:
+    """Return the endpoints, the secret and the CA file for the clients of a site."""
+    return site.endpoints_via_nodes(), site.secret(), site.ca_file()
+
+
+def switch_over(sites: Sites, workload: Workload, to: Database, commands: str = "") -> Fault:
+    """Switch over under load, move the clients, and let the old primary follow.
+
+    `commands` replaces the guide's `kubectl fauna standby switchover`. Pass the result to
+    `Workload.await_recovery` for the pause. Before switching back, call `await_ready_standby`.
+    """
+    destination = access(to)
+    with workload.fault(f"switchover to {to.namespace}", refusal="read_only_standby") as fault:
+        sites.run(commands or (SWITCH_BACK if to is sites.east else SWITCH_OVER))
+        workload.move(*destination)
+    sites.run(FOLLOW_NEW_SOURCE)  # has an effect only the first time
+    return fault
+
+
+def await_ready_standby(site: Database) -> None:
+    """Wait until a standby passes the checks of a switchover."""
+    await_following(site)
+    await_status(
+        site,
+        "a small lag, and Ready",
+        lambda status: (
+            seconds(status["standby"]["lag"]) <= LAG_S_MAX
+            and find_condition(status, ConditionType.READY, "True")
+        ),
+    )
 
 
 def await_status(site: Database, what: str, check: Callable[[Json], Any]) -> Json:

@@ -21,11 +21,12 @@ import itertools
 import random
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 import msgspec
 
@@ -83,6 +84,14 @@ class Fault(msgspec.Struct):
     name: str
     began: int
     ended: int = 0
+    refusal: str = ""  # the error code with which a cluster is expected to refuse meanwhile
+
+
+class Cause(NamedTuple):
+    """Why an operation failed. `name` is an error code, `NotApplied` or `Unknown`."""
+
+    name: str
+    detail: str = ""
 
 
 class Workload:
@@ -115,7 +124,7 @@ class Workload:
         self.history: list[Operation] = []  # appends are atomic
         self.faults: list[Fault] = []
         self._pending_writes: dict[str, int] = {}  # start time by client name
-        self._causes: dict[int, str] = {}  # of the failed operations, by start time
+        self._causes: dict[int, Cause] = {}  # of the failed operations, by start time
         self._numbers = itertools.count(1)  # no value is written twice
         self._stopped = threading.Event()
         self._errors: list[BaseException] = []
@@ -159,9 +168,9 @@ class Workload:
         assert not self._errors, self._errors
 
     @contextlib.contextmanager
-    def fault(self, name: str) -> Iterator[Fault]:
+    def fault(self, name: str, refusal: str = "") -> Iterator[Fault]:
         """Wait until a write is in flight, then record the start and the end of a fault."""
-        fault = Fault(name, 0)
+        fault = Fault(name, 0, refusal=refusal)
 
         def write_is_pending() -> bool:
             # The clock is read first, so a write that is still pending ends after `began`.
@@ -220,13 +229,23 @@ class Workload:
         )
 
     def client_failures(self) -> list[str]:
-        """Return the operations that failed in `fauna_client` threads despite its retries."""
-        names = {f"client-{number}" for number in range(0, self._clients, 2)}
+        """Return the operations that failed in `fauna_client` threads despite its retries.
+
+        A refusal is left out if it occurred during a fault that expects it.
+        """
         return [
-            f"{o.kind} {o.outcome} {self._causes[o.start]}"
-            for o in self.history
-            if o.start in self._causes and o.client in names
+            f"{o.kind} {o.outcome} {cause.name}{cause.detail}"
+            for o, cause in self._failed_for_client()
+            if not any(
+                fault.refusal == cause.name and fault.began < o.end and o.start < fault.ended
+                for fault in self.faults
+            )
         ]
+
+    def _failed_for_client(self) -> list[tuple[Operation, Cause]]:
+        names = {f"client-{number}" for number in range(0, self._clients, 2)}
+        failed = (o for o in self.history if o.start in self._causes and o.client in names)
+        return [(o, self._causes[o.start]) for o in failed]
 
     def in_flight(self, fault: Fault) -> int:
         """Return how many writes were in flight when the fault began."""
@@ -246,10 +265,12 @@ class Workload:
     def report(self) -> str:
         """Return a summary: operations by outcome, and the gap in writes after each fault."""
         counts = {o.value: sum(p.outcome is o for p in self.history) for o in Outcome}
+        causes = Counter(cause.name for _, cause in self._failed_for_client())
         lines = [
             f"{len(self.history)} operations {counts}, {self.acknowledged()} writes",
             f"at most {self.longest_write_gap_s():.2f} s without a write",
-            f"{len(self.client_failures())} failed for fauna_client",
+            f"{causes.total()} failed for fauna_client {dict(causes)}, "
+            f"{len(self.client_failures())} of them unexpectedly",
         ]
         lines += [
             f"{fault.name}: {self.write_gap_s(fault):.2f} s without a write, "
@@ -421,7 +442,7 @@ class _RecordingClient:
         name: str,
         history: list[Operation],
         pending_writes: dict[str, int],
-        causes: dict[int, str],
+        causes: dict[int, Cause],
         *,
         refusals: Sequence[str],
     ) -> None:
@@ -444,7 +465,7 @@ class _RecordingClient:
                 result = True
         except Refused as refused:
             if refused.code in self._refusals:
-                outcome, self._causes[start] = Outcome.FAILED, refused.code
+                outcome, self._causes[start] = Outcome.FAILED, Cause(refused.code)
             elif (kind, refused.code) == ("insert", "constraint_failure"):
                 result, ts = False, 0
             else:
@@ -453,7 +474,7 @@ class _RecordingClient:
             outcome = Outcome.UNKNOWN
         except (NotApplied, Unknown) as error:
             outcome = Outcome.UNKNOWN if isinstance(error, Unknown) else Outcome.FAILED
-            self._causes[start] = f"at {time.strftime('%T')}: {error}"
+            self._causes[start] = Cause(type(error).__name__, f" at {time.strftime('%T')}: {error}")
         finally:
             self._pending_writes.pop(self._name, None)  # before `end`: see `Workload.fault`
         end = time.monotonic_ns()

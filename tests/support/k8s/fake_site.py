@@ -430,7 +430,8 @@ class Site(StandbyEnvironment):
             return None
         role = folder.role if folder.cluster_id == self.cluster_id else Role()
         if "--standby" in flags:
-            record = StateMetadata(role=seeded(self.now_us()), standby=position_at(point, "folder"))
+            seed = position_at(point, point.archive)
+            record = StateMetadata(role=seeded(self.now_us()), standby=seed)
         else:
             own = point if role.was_demoted_at(point.demoted_us) else point._replace(demoted_us=0)
             standby = None if role.is_primary else position_at(own, "")

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from fauna_operator.errors import Refused
 from fauna_operator.model import MemberResponse
+from faunadb.backup.archive_format import Incarnation, archive_folder
 from faunadb.model.codec import Promote, RoleEntry, Standby, standby_after
 from faunadb.model.role import Role, RoleChange, Tenure
 from faunadb.node.admin import standby
@@ -86,6 +87,7 @@ class Point(NamedTuple):
     incarnation: int
     demoted_us: int
     tenure: Tenure
+    archive: str  # the folder
 
 
 class Change(NamedTuple):
@@ -161,7 +163,8 @@ class Members:
     @property
     def point(self) -> Point:
         record, number = self.record, self.identity.incarnation
-        return Point(self.data, number, record.demoted_us, self.fencing.tenure)
+        archive = archive_folder(self.identity.cluster_id.hex(), Incarnation(number, "salt"))
+        return Point(self.data, number, record.demoted_us, self.fencing.tenure, archive)
 
     def store(self, data: Data) -> None:
         digest = hashlib.sha256(repr((data.origin, data.writes[-1:])).encode()).digest()[:16]
@@ -234,7 +237,7 @@ class Members:
         if not theirs.data.extends(self.data):
             return "diverged"
         self.store(theirs.data)
-        self.record = replace(self.record, standby=position_at(theirs, "folder"))
+        self.record = replace(self.record, standby=position_at(theirs, theirs.archive))
         return "replaying"
 
     # -- The interfaces of a member, its driver, its clock and its random numbers --------------

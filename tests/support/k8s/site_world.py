@@ -140,7 +140,7 @@ class World:
         if self._applied:
             site, found = self._site(name), self._applied[-1 - position % len(self._applied)]
             if found["kind"] != names.KIND:
-                self._delete(site, found["kind"], found["metadata"]["name"])
+                self.delete_object(site, found["kind"], found["metadata"]["name"])
             elif site.cluster is None:
                 self._prepare_creation(site, _own_store(found))
             self._apply(site, found)
@@ -168,7 +168,7 @@ class World:
         if how == "edit":
             store = _own_store(cluster) if cluster else site.name
         if how == "missing":
-            self._delete(site, STORE_KIND, store)
+            self.delete_object(site, STORE_KIND, store)
         elif store != OTHER[site.name]:
             self._define_store(site, store, bucket)
         if cluster is not None and store != _own_store(cluster):
@@ -190,7 +190,7 @@ class World:
         """Delete the FaunaObjectStore for this site ("own"), the other one, or the "records"."""
         site = self._site(name)
         store = {"own": site.name, "other": OTHER[site.name]}.get(owner, owner)
-        self._delete(site, STORE_KIND, store)
+        self.delete_object(site, STORE_KIND, store)
         self.run(ticks)
 
     def apply_stores(self, name: str, ticks: int = -1) -> None:
@@ -224,7 +224,7 @@ class World:
             self.run(until=lambda: site.change_status(request).get("phase") in TERMINAL_PHASES)
             self.run(6)
         if mode == "withdraw":
-            self._delete(site, KIND, request)
+            self.delete_object(site, KIND, request)
 
     def confirm_late(self, name: str) -> None:
         """Confirm the requests that were left unconfirmed, whatever has happened since."""
@@ -285,7 +285,7 @@ class World:
             site._bump_version(site.cluster).pop("status", None)
         for each in (SCHEDULE, BACKUP, DATABASE, "Job", POD) if kind == "all" else (kind,):
             for found in site.names_of(each):
-                self._delete(site, each, found)
+                self.delete_object(site, each, found)
         self.run(ticks)
 
     # -- Faults --------------------------------------------------------------------------------
@@ -453,16 +453,22 @@ class World:
             return found
 
         self.run(until=lambda: "consent" in status() or status().get("phase") == "Failed")
-        if offer := status().get("consent"):
-            live, source = site.objects[kind, name], site.stored_source()
-            self._edit(site, live, {**live["spec"], "confirm": offer["code"]})
-            stored = source.points[-1].data if source else None
-            consent = Consent(offer, live["spec"].get("force", False), stored, _named_source(site))
-            self.ledger.account(site).consents[offer["code"]] = consent
-            kept = {key: copy.deepcopy(live[key]) for key in ("apiVersion", "kind", "spec")}
-            self._applied.append({**kept, "metadata": {"name": name}})
+        if "consent" in status():
+            self.give_consent(site, kind, name)
 
-    def _delete(self, site: Site, kind: str, name: str) -> None:
+    def give_consent(self, site: Site, kind: str, name: str, **fields: str) -> None:
+        """Confirm the consent that an object offers, and set other `fields` of its spec."""
+        live, source = site.objects[kind, name], site.stored_source()
+        offer = live["status"]["consent"]
+        self._edit(site, live, {**live["spec"], "confirm": offer["code"], **fields})
+        stored = source.points[-1].data if source else None
+        consent = Consent(offer, live["spec"].get("force", False), stored, _named_source(site))
+        self.ledger.account(site).consents[offer["code"]] = consent
+        kept = {key: copy.deepcopy(live[key]) for key in ("apiVersion", "kind", "spec")}
+        self._applied.append({**kept, "metadata": {"name": name}})
+
+    def delete_object(self, site: Site, kind: str, name: str) -> None:
+        """Delete an object as a user does, and record what that requests or withdraws."""
         live, account = site.objects.get((kind, name)), self.ledger.account(site)
         if live is None or "deletionTimestamp" in live["metadata"]:
             return

@@ -36,6 +36,7 @@ CASES = {
     f"backup delete {CLUSTER_ID}/b {STORE} --accept-data-loss": "uri",
     f"backup prune {CLUSTER_ID} {STORE}": "stored_bytes",
     f"backup prune {CLUSTER_ID} {STORE} --accept-data-loss": "stored_bytes",
+    "standby switchover old --to promoted": "primary",
     "standby demote orders": "token",
     "standby demote orders --force": "request",
     "standby demote orders --no-wait": "request",
@@ -91,12 +92,23 @@ ORDERS: Object = {
         "conditions": CONDITIONS,
     },
 }
+# The two sides of a switchover that has ended.
+PROMOTED = {
+    **ORDERS,
+    "metadata": {**ORDERS["metadata"], "name": "promoted"},
+    "status": {**ORDERS["status"], "role": "Primary", "clusterID": "id", "incarnation": 1},
+}
+OLD = {
+    **ORDERS,
+    "metadata": {**ORDERS["metadata"], "name": "old"},
+    "status": {"role": "Standby", "standby": {"archive": "id/log/0000000001-salt"}},
+}
 ENDED = {"spec": {"clusterRef": {"name": "orders"}}, "status": {"phase": "Completed"}}
 LABELS = {"fauna.dev/quarantined": "true", "fauna.dev/cluster": "gone"}
 CLAIM = {"name": "data-gone-1", "namespace": "shop"}
 VOLUME = {"persistentVolumeReclaimPolicy": "Retain", "claimRef": CLAIM}
 OBJECTS: dict[str, list[Object]] = {
-    "faunaclusters": [ORDERS],
+    "faunaclusters": [ORDERS, PROMOTED, OLD],
     "faunadatabases": [
         {
             "kind": "FaunaDatabase",
@@ -148,7 +160,7 @@ def test_standard_output_is_one_json_object(
     monkeypatch.setattr(cluster, "rotation_progress", lambda *_: ("done", True))
     monkeypatch.setattr(cluster, "confirm_clocks", lambda *_: {"time_us": 0, "offset_us": 0})
     monkeypatch.setattr(member, "transfer_leadership", lambda *_: "orders-2")
-    monkeypatch.setattr(standby, "_await_token", lambda *_: "t")
+    monkeypatch.setattr(standby, "await_token", lambda *_: "t")
     monkeypatch.setattr(stored_backups, "_run_pod", fake_pod)
 
     result = CliRunner().invoke(commands, f"{line} -n shop -o json", catch_exceptions=False)

@@ -140,12 +140,14 @@ def test_signal_withdraws_the_request_unless_it_is_ignored(
         signal.raise_signal(number)
 
     monkeypatch.setattr(kubectl.env, "confirm_change", confirm_and_signal)
+    kubectl.env.promotion_obstacle = "" if is_ignored else "promotion_pending"
     handler = signal.SIG_IGN if is_ignored else signal.SIG_DFL
     previous = signal.signal(number, handler)
     try:
         result = kubectl.run(standby.promote, "--accept-data-loss")
     finally:
         remaining = signal.signal(number, previous)
+    kubectl.env.promotion_obstacle = ""
     settle(kubectl.env)
 
     assert (0 if is_ignored else INTERRUPTED) == result.exit_code

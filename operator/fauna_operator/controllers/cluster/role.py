@@ -66,6 +66,12 @@ def _known_role(observed: Observed) -> ClusterRole | None:
     return observed.status_identity.cluster_role if observed.status_identity else None
 
 
+def _is_in_identity(role: ClusterRole, observed: Observed) -> bool:
+    """Return whether the status has a role, and the ConfigMap that a starting member reads."""
+    copies = observed.status_identity, observed.config_map_identity
+    return not any(role.is_later_than(each.cluster_role if each else None) for each in copies)
+
+
 def _standby(
     desired: Desired, observed: Observed, leader: MemberResponse, stored: RoleStatus
 ) -> StandbyStatus:
@@ -75,7 +81,7 @@ def _standby(
         return StandbyStatus()
     if not record.source:
         is_archived = 0 < record.index <= observed.archived_index
-        is_known = not (leader.cluster_role or ClusterRole()).is_later_than(_known_role(observed))
+        is_known = _is_in_identity(leader.cluster_role or ClusterRole(), observed)
         is_published = (is_archived and is_known) or before.demotion_token == record.token
         return StandbyStatus(demotion_token=record.token if is_published else "")
     lag_s = record.lag_ms // 1_000

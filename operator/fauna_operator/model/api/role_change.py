@@ -44,18 +44,19 @@ class RoleOperation(StrEnum):
     Rule(
         "self.clusterRef == oldSelf.clusterRef && self.operation == oldSelf.operation"
         " && self.force == oldSelf.force && self.timeout == oldSelf.timeout"
-        " && (has(self.token) ? self.token : '') == (has(oldSelf.token) ? oldSelf.token : '')"
+        " && (!has(oldSelf.token) || (has(self.token) && self.token == oldSelf.token))"
         " && (has(self.targetTime) ? self.targetTime : '')"
         " == (has(oldSelf.targetTime) ? oldSelf.targetTime : '')",
-        "only confirm can be set later; create another FaunaRoleChange",
+        "only confirm and a missing token can be set later; create another FaunaRoleChange",
     ),
     Rule(
         "!has(oldSelf.confirm) || (has(self.confirm) && self.confirm == oldSelf.confirm)",
         "confirm cannot be changed once it is set; to cancel, delete the FaunaRoleChange",
     ),
     Rule(
-        "has(self.token) == (self.operation == 'Promote')",
-        "the operation Promote requires token, and no other operation accepts it",
+        "self.operation == 'Promote' ? has(self.token) || !has(self.confirm) : !has(self.token)",
+        "the operation Promote requires token when it is confirmed, and no other operation "
+        "accepts it",
     ),
     Rule(
         "!has(self.targetTime) || self.operation == 'Failover'",
@@ -67,7 +68,7 @@ class RoleOperation(StrEnum):
     ),
 )
 class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The operation to carry out once. Only `confirm` can be set after the creation."""
+    """The operation to carry out once. Only `confirm` and `token` can be added later."""
 
     cluster_ref: ClusterRef
     """The cluster whose role or data changes."""
@@ -80,7 +81,9 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
     `OverrideLease` lets a primary write until it can read the fencing record again."""
 
     token: Annotated[str, Length(min=1, max=512), OPTIONAL] = ""
-    """For `Promote`: the `status.standby.demotionToken` of the demoted source."""
+    """For `Promote`: the `status.standby.demotionToken` of the demoted source. To shorten a
+    switchover, create the request without it before the demotion, and add it together with
+    `confirm`. Such a request offers its code only while the standby is replaying."""
 
     target_time: Annotated[
         str,
@@ -103,6 +106,11 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
     confirm: Annotated[ConsentCode, OPTIONAL] = ""
     """The code from this object's `status.consent`. Nothing changes until it is set, and any other
     code fails the request."""
+
+    @property
+    def awaits_token(self) -> bool:
+        """Whether this is a promotion that was requested ahead of its source's demotion."""
+        return self.operation == RoleOperation.PROMOTE and not self.token
 
 
 class Commit(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):

@@ -12,8 +12,9 @@ import msgspec
 
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import check_backups
 from fauna_operator.controllers.cluster.plan.role.rebuild import initial_role
-from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.plan.view import Outcome, View
 from fauna_operator.model import (
+    Action,
     Annotate,
     Apply,
     ClusterIdentity,
@@ -29,22 +30,24 @@ from fauna_operator.render import identity_config_map, pvc_annotations
 
 
 def ensure_identity(view: View) -> Outcome:
-    """Generate or rebuild the identity and persist it, updating one location per reconcile."""
+    """Generate or rebuild the identity and persist it: first in the status, then in the copies."""
     identity = _merged_identity(view)
     if isinstance(identity, IdentityMismatch):
         return Outcome.stop(Reason.IDENTITY_MISMATCH, identity.message)
     if identity is None:
         return _generate(view)
-    if view.observed.status_identity != identity:
-        return Outcome((PersistIdentity(identity),))
-    return _copy(view, identity, with_member_ids=not identity.bootstrapped)
+    copies = _copy(view, identity, with_member_ids=not identity.bootstrapped)
+    if view.observed.status_identity == identity:
+        return Outcome(copies)
+    # One refused action holds all of a rule's actions, and the status must not wait for a copy.
+    return Outcome((PersistIdentity(identity), *(() if view.observed.refusals else copies)))
 
 
 def copy_member_ids(view: View) -> Outcome:
     """Update the copies that lack only the next member ID, which no existing member needs."""
     identity = view.observed.status_identity
     assert identity is not None, "ensure_identity runs first"
-    return _copy(view, identity, with_member_ids=True)
+    return Outcome(_copy(view, identity, with_member_ids=True))
 
 
 def _generate(view: View) -> Outcome:
@@ -89,8 +92,8 @@ def _unclaimed_volumes(view: View) -> str:
     )
 
 
-def _copy(view: View, identity: ClusterIdentity, *, with_member_ids: bool) -> Outcome:
-    """Update the first outdated copy of the status's identity: the ConfigMap, then the PVCs."""
+def _copy(view: View, identity: ClusterIdentity, *, with_member_ids: bool) -> tuple[Action, ...]:
+    """Return the updates of the outdated copies of the identity: the ConfigMap, then the PVCs."""
 
     def differs(copy: ClusterIdentity | None) -> bool:
         if copy is not None and not with_member_ids:
@@ -98,36 +101,32 @@ def _copy(view: View, identity: ClusterIdentity, *, with_member_ids: bool) -> Ou
         return copy != identity
 
     observed = view.observed
+    actions: list[Action] = []
     if differs(observed.config_map_identity):
-        manifest = identity_config_map(view.desired, identity)
-        if not observed.config_map_version:
-            return Outcome((Create(manifest),))
-        manifest["metadata"]["resourceVersion"] = observed.config_map_version
-        return Outcome((Apply(manifest),))
+        actions.append(_write_config_map(view, identity))
     annotations: dict[str, str | None] = dict(pvc_annotations(view.desired, identity))
-    outdated = [
-        pvc
+    actions += (
+        Annotate(
+            "PersistentVolumeClaim",
+            pvc.name,
+            pvc.uid,
+            pvc.resource_version,
+            annotations={**annotations, names.PVC_UID: pvc.uid},
+            why="identity",
+        )
         for pvc in observed.inventory.pvcs
         if pvc.is_own(view.desired.uid) and not pvc.quarantined
         if (differs(pvc.identity) or not pvc.uid_recorded) and not _is_superseded(pvc, identity)
-    ]
-    return (
-        Outcome(
-            tuple(
-                Annotate(
-                    "PersistentVolumeClaim",
-                    pvc.name,
-                    pvc.uid,
-                    pvc.resource_version,
-                    annotations={**annotations, names.PVC_UID: pvc.uid},
-                    why="identity",
-                )
-                for pvc in outdated
-            )
-        )
-        if outdated
-        else NOTHING
     )
+    return tuple(actions)
+
+
+def _write_config_map(view: View, identity: ClusterIdentity) -> Action:
+    manifest = identity_config_map(view.desired, identity)
+    if not view.observed.config_map_version:
+        return Create(manifest)
+    manifest["metadata"]["resourceVersion"] = view.observed.config_map_version
+    return Apply(manifest)
 
 
 def _is_superseded(pvc: Pvc, identity: ClusterIdentity) -> bool:

@@ -47,6 +47,7 @@ from fauna_operator.model import (
     RecordTemplate,
     ResizePvc,
     RotateCa,
+    UpdateRoleChangeStatus,
 )
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
@@ -102,6 +103,7 @@ MAINTENANCE = (
     RecordTemplate,
     ResizePvc,
     RotateCa,
+    UpdateRoleChangeStatus,
 )
 
 

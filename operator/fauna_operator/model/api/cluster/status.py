@@ -15,6 +15,7 @@ from fauna_operator.model.api.cluster.internal_records import (
     StoreRecord,
     WatermarkStatus,
 )
+from fauna_operator.model.api.cluster.role import ClusterRole
 from fauna_operator.model.api.cluster.sharing import TenantStatus
 from fauna_operator.model.api.common import Condition, Int32, Int64, Time, as_json, decode_status
 from fauna_operator.model.api.consent import Consent
@@ -731,6 +732,11 @@ def stored_fields(status: ClusterStatus, *keys: RetainedField) -> ClusterStatus:
 def internal(status: ClusterStatus) -> Internal:
     """Return `status.internal`, or {} if there is none."""
     return status.get("internal") or {}
+
+
+def recorded_role(status: ClusterStatus) -> ClusterRole:
+    """Return the role in the identity, which a rebuilt cluster would keep."""
+    return msgspec.convert(internal(status).get("clusterRole", {}), ClusterRole)
 
 
 def stored_internal_fields(status: ClusterStatus, *keys: RetainedInternalField) -> Internal:

@@ -15,6 +15,7 @@ from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Manifest
+from fauna_operator.model.observed import ReplayReport
 from fauna_operator.model.role_changes import KIND
 from support.effort import by_effort, sample
 from support.k8s.api_faults import Crash
@@ -185,7 +186,8 @@ def test_abandoned_promotion_does_not_run_when_the_store_returns(
 ) -> None:
     env = copy.deepcopy(starts[operation])
     confirmed(env, "r", operation, **FIELDS[operation])
-    tick_until(env, "r", obstructed)
+    if obstructed == "Committing":
+        tick_until(env, "r", obstructed)
     env.promotion_obstacle = "promotion_pending"
     tick(env, 25)
     env.promotion_obstacle = ""
@@ -326,6 +328,53 @@ def test_wrong_code_fails_the_request(starts: Starts) -> None:
     settle(env)
 
     assert ("ConsentInvalid", False) == (outcome(env, "r"), env.is_writable)
+
+
+@pytest.mark.parametrize(
+    ("offered", "confirmed_with", "expected"),
+    [("", "t", "Applied"), ("", "", "ConsentInvalid"), ("t", "other", "ConsentInvalid")],
+)
+def test_promotion_may_get_its_token_with_the_confirmation(
+    starts: Starts, offered: str, confirmed_with: str, expected: str
+) -> None:
+    env = copy.deepcopy(starts["Promote"])
+    env.request_change("r", "Promote", **({"token": offered} if offered else {}))
+    tick_until(env, "r", "AwaitingConsent")
+    assert [] == env.promotion_requests
+    env.objects[KIND, "r"]["spec"] |= {"token": confirmed_with} if confirmed_with else {}
+    env.confirm_change("r")
+    tick(env, 6)
+
+    assert (expected, expected == "Applied") == (outcome(env, "r"), env.is_writable)
+
+
+@pytest.mark.parametrize(
+    "report", [None, ReplayReport("replaying", age_ms=3_000), ReplayReport("archive_gap")], ids=str
+)
+def test_promotion_without_a_token_is_offered_only_while_the_standby_replays(
+    starts: Starts, report: ReplayReport | None
+) -> None:
+    env = copy.deepcopy(starts["Promote"])
+    env.standbys[1] = replace(FOLLOWING, replay=report)
+    env.request_change("r", "Promote")
+    tick(env, 3)
+    assert "Pending" == phase(env)
+    assert "waiting for the replay" in env.change_status("r")["message"]
+
+    env.standbys[1] = FOLLOWING
+    tick_until(env, "r", "AwaitingConsent")
+
+
+def test_request_that_has_taken_effect_is_no_rival_of_the_next(starts: Starts) -> None:
+    env = copy.deepcopy(starts["Promote"])
+    confirmed(env, "r", "Promote", token="t")
+    tick_until(env, "r", "Committing")
+    tick(env, 1)
+    assert (True, "Committing") == (env.is_writable, phase(env))
+    env.request_change("next", "Demote")
+    tick(env, 4)
+
+    assert ("Applied", "AwaitingConsent") == (outcome(env, "r"), outcome(env, "next"))
 
 
 def test_only_one_of_two_confirmed_requests_runs(starts: Starts) -> None:

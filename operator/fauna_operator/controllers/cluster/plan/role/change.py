@@ -30,6 +30,7 @@ from fauna_operator.model.api.admin import (
     PromoteRequest,
     RoleRequest,
 )
+from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.role_change import (
     Commit,
     RoleChangeResult,
@@ -56,6 +57,7 @@ from fauna_operator.render.restores import base_backup, requested_reseed
 COMMIT_WINDOW_S = 60  # from the point of no return to the last moment at which a change may begin
 RETRY_S = 0.5  # between two calls, so that the later rules run
 PREPARED_S_MAX = 10.0  # an older response no longer shows that the standby has drained the store
+REPLAYER_AGE_MS_MAX = 2_000  # a running replayer reports twice a second
 NO_LEADER = "waiting for a leader whose voters have all joined"
 # The reasons of Recoverable with which the archiver still uploads new entries.
 UPLOADING_REASONS = (
@@ -75,8 +77,13 @@ FINAL_ERRORS = {
 def advance_role_changes(view: View) -> Outcome:
     """Take the next step of one request. A lapsed request is left to its own controller."""
     blocked: tuple[Blocked, ...] = ()
-    # The running request comes last, so that its rivals fail at once instead of queueing.
-    for request in sorted(view.observed.role_changes, key=lambda each: each.is_running):
+
+    def order(request: RoleChange) -> tuple[bool, bool]:
+        # A request that has taken effect is completed first, because it is no rival any more. One
+        # that is still running comes last, so that its rivals fail at once instead of queueing.
+        return _result(view, request) is None, request.is_running
+
+    for request in sorted(view.observed.role_changes, key=order):
         if request.lapse(view.now):
             continue
         if request.is_running:
@@ -116,12 +123,22 @@ def _offer(view: View, request: RoleChange) -> Outcome:
         return _fail(view, request, RoleChangeReason.CONSENT_INVALID, why)
     if failure := _failure(view, request):
         return _fail(view, request, *failure)
+    if request.spec.awaits_token and (obstacle := _replay_obstacle(leader)):
+        return _report(view, request, message=obstacle)
     shared_ts = _shared_ts(leader, is_forced=request.spec.force)
     record = leader.fencing.record if leader and leader.fencing else None
     loss, description = terms(request.spec, view.desired, view.role, shared_ts, record)
     consent = _subject(view, request).offer(loss, description, request.deadline)
     phase = RoleChangePhase.AWAITING_CONSENT
     return _report(view, request, phase=phase, consent=consent, message=consent_request(consent))
+
+
+def _replay_obstacle(leader: MemberResponse | None) -> str:
+    """Return why a standby could not apply its source's last writes right now, or ""."""
+    report = leader.standby.replay if leader and leader.standby else None
+    if report is None or report.age_ms > REPLAYER_AGE_MS_MAX:
+        return "waiting for the replayer, which is not reporting to the leader"
+    return "" if report.state == "replaying" else f"waiting for the replay: {report.message}"
 
 
 def _shared_ts(leader: MemberResponse | None, *, is_forced: bool) -> int:
@@ -148,6 +165,12 @@ def _subject(view: View, request: RoleChange) -> Subject:
     return Subject(
         spec.operation.lower(), request.uid, history_of(view.identity), role_id, parameters
     )
+
+
+def _was_offered(view: View, request: RoleChange, consent: Consent) -> bool:
+    """Return whether a consent is that of a request, whose token may have been added since."""
+    without_token = replace(request, spec=replace(request.spec, token=""))
+    return any(_subject(view, each).matches(consent) for each in (request, without_token))
 
 
 def _supersedes(request: RoleChange, other: RoleChange) -> bool:
@@ -177,11 +200,14 @@ def _failure(view: View, request: RoleChange) -> tuple[RoleChangeReason, str] | 
     if others:
         why = f"{others[0]} is in progress; create another request when it has ended"
         return RoleChangeReason.CONFLICT, why
-    if consent is not None and not _subject(view, request).matches(consent):
+    if consent is not None and not _was_offered(view, request, consent):
         why = "the cluster's role, history, source or fencing has changed; create another request"
         return RoleChangeReason.CONSENT_INVALID, why
     if consent is not None and request.spec.confirm not in ("", consent.code):
         why = "spec.confirm is not the code in status.consent; create another request"
+        return RoleChangeReason.CONSENT_INVALID, why
+    if request.spec.confirm and request.spec.awaits_token:
+        why = "spec.confirm was set without spec.token; create another request"
         return RoleChangeReason.CONSENT_INVALID, why
     why = refusal(request.spec, view.desired, view.role)
     return (RoleChangeReason.REFUSED, why) if why else None
@@ -191,26 +217,41 @@ def _failure(view: View, request: RoleChange) -> tuple[RoleChangeReason, str] | 
 
 
 def _start(view: View, request: RoleChange) -> Outcome:
-    return _report(
+    """Begin to prepare. A promotion also calls the leader, because the writes may be waiting."""
+    started = _report(
         view,
         request,
         phase=RoleChangePhase.PREPARING,
         message="the request is confirmed",
         last_progress_time=iso(view.now),
     )
+    leader = _open_leader(view)
+    commit = _conditions(view, request)
+    if request.spec.operation not in PROMOTIONS or leader is None or commit is None:
+        return started
+    return Outcome((*started.actions, _call(view, request, leader, commit)))
+
+
+def _conditions(view: View, request: RoleChange) -> Commit | None:
+    """Return the conditions that the point of no return would fix now, or None without a leader."""
+    leader = _open_leader(view)
+    if leader is None or leader.cluster_role is None or leader.clock is None:
+        return None
+    not_after = exact_iso(leader.clock.time_us + COMMIT_WINDOW_S * 1_000_000)
+    commit = Commit(leader.cluster_role.id, view.identity.incarnation, not_after)
+    if request.spec.operation != RoleOperation.SET_FENCING:
+        return commit
+    lease_s = wanted_lease_s(view.desired)
+    return replace(commit, lease_seconds=lease_s or 0, removes_fencing=lease_s is None)
 
 
 def _prepare(view: View, request: RoleChange) -> Outcome:
     if request.spec.operation == RoleOperation.RESEED:
         return _prepare_reseed(view, request)
     leader = _open_leader(view)
-    if leader is None or leader.cluster_role is None or leader.clock is None:
+    commit = _conditions(view, request)
+    if leader is None or commit is None:
         return _report(view, request, message=NO_LEADER)
-    not_after = exact_iso(leader.clock.time_us + COMMIT_WINDOW_S * 1_000_000)
-    commit = Commit(leader.cluster_role.id, view.identity.incarnation, not_after)
-    if request.spec.operation == RoleOperation.SET_FENCING:
-        lease_s = wanted_lease_s(view.desired)
-        commit = replace(commit, lease_seconds=lease_s or 0, removes_fencing=lease_s is None)
     if request.spec.operation != RoleOperation.DEMOTE:
         return _prepare_on_leader(view, request, leader, commit)
     archive = archive_health(view.observed.status)

@@ -93,7 +93,9 @@ def terms(
         case RoleOperation.DEMOTE:
             return Loss(), f"{name} stops accepting writes. No data is lost."
         case RoleOperation.PROMOTE:
-            return Loss(), f"{name} becomes writable once it has all writes of {other}."
+            effect = f"{name} becomes writable once it has all writes of {other}."
+            advice = " Its demotion token must be in spec.token." if spec.awaits_token else ""
+            return Loss(), effect + advice
         case RoleOperation.FAILOVER:
             return _failover_terms(spec, desired, role, read_ts, record)
         case RoleOperation.SET_FENCING | RoleOperation.OVERRIDE_LEASE:

@@ -51,7 +51,12 @@
   pods: [1, 2, 3]
   waiting: [2, 3]
   voters: [1]
-  actions: ["persist identity (bootstrapped, next member ID 4)"]
+  actions:
+    - persist identity (bootstrapped, next member ID 4)
+    - apply ConfigMap orders-identity
+    - annotate PersistentVolumeClaim data-orders-1 (identity)
+    - annotate PersistentVolumeClaim data-orders-2 (identity)
+    - annotate PersistentVolumeClaim data-orders-3 (identity)
 - name: second member joins under its reserved ID
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
@@ -93,7 +98,11 @@
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   waiting: [1, 2, 3]
-  actions: ["persist identity (bootstrapped, next member ID 4)"]
+  actions:
+    - persist identity (bootstrapped, next member ID 4)
+    - annotate PersistentVolumeClaim data-orders-1 (identity)
+    - annotate PersistentVolumeClaim data-orders-2 (identity)
+    - annotate PersistentVolumeClaim data-orders-3 (identity)
 - name: wiped status is rebuilt from the ConfigMap
   identity: none
   map: {bootstrapped: true}
