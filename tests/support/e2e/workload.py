@@ -269,8 +269,8 @@ class Workload:
         lines = [
             f"{len(self.history)} operations {counts}, {self.acknowledged()} writes",
             f"at most {self.longest_write_gap_s():.2f} s without a write",
-            f"{causes.total()} failed for fauna_client {dict(causes)}, "
-            f"{len(self.client_failures())} of them unexpectedly",
+            f"{causes.total()} failed for fauna_client {dict(causes)}",
+            f"{len(self.client_failures())} of them failed unexpectedly",
         ]
         lines += [
             f"{fault.name}: {self.write_gap_s(fault):.2f} s without a write, "
