@@ -155,7 +155,7 @@ def restricted_contexts(sites: Sites, verbs: str) -> str:
         metadata = {"name": name, "namespace": site.namespace}
         common = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": metadata}
         binding = {
-            "roleRef": {"kind": "Role", "name": name},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": name},
             "subjects": [{"kind": "User", "name": name}],
         }
         cluster.apply({**common, "kind": "Role", "rules": rules})

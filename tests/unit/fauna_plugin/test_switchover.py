@@ -208,6 +208,7 @@ def test_promote_returns_as_soon_as_the_cluster_accepts_writes(terminal: Termina
 
 
 @pytest.mark.sampled(1)
+@pytest.mark.generated
 @pytest.mark.parametrize("pause_s", [0, DAY_S])
 @pytest.mark.parametrize("error", [Killed(), KeyboardInterrupt(), Refused("timed out")], ids=repr)
 def test_command_continues_after_an_interruption_at_any_step(
@@ -235,6 +236,7 @@ def test_command_continues_after_an_interruption_at_any_step(
 
 
 @pytest.mark.sampled(1)
+@pytest.mark.generated
 @pytest.mark.parametrize("name", SITES)
 @pytest.mark.parametrize("is_fenced", [False, True])
 def test_switchover_survives_a_crash_of_an_operator_after_any_write(
