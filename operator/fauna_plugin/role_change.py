@@ -106,7 +106,7 @@ class RoleChangeRequest:
     ) -> str:
         """Make the request with the set `fields` in its spec, and return its name."""
         with on_interrupt(self.withdraw):
-            self.create(timeout_s, **fields)
+            self.create(timeout_s, {}, **fields)
             self.await_offer(accept_data_loss=accept_data_loss)
             self.confirm()
             if not no_wait:

@@ -9,6 +9,7 @@ Invariants:
   record, nothing else would stop a second standby from using it.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
@@ -57,7 +58,7 @@ class _Site:
 
     kubectl: Kubectl
     cluster: Object
-    requests: list[Object]
+    requests: Sequence[Object]
 
     @classmethod
     def read(cls, kubectl: Kubectl, name: str) -> Self:

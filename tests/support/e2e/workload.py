@@ -50,7 +50,7 @@ ACKNOWLEDGED_MIN = 1000
 TIMEOUT_S = 300.0
 BALANCE = 100
 _RETRY_DELAY_S = 0.02
-_WINDOW_S = 60.0  # a gap in writes that starts within this time is attributed to the fault
+_WINDOW_S = 60.0  # a gap in writes that starts up to this long after a fault is attributed to it
 _READ = "Register.byId(${id})!.value"
 _WRITE = "Register.byId(${id})!.update({ value: ${value} }).value"
 _CAS = """
@@ -209,7 +209,7 @@ class Workload:
         """Return the longest interval without an acknowledged write that is due to `fault`."""
         ends = sorted(o.end for o in self.history if _is_write(o))
         until = min(
-            [fault.began + int(_WINDOW_S * 1e9)]
+            [max(fault.began, fault.ended) + int(_WINDOW_S * 1e9)]
             + [other.began for other in self.faults if other.began > fault.began]
         )
         return max(
