@@ -173,6 +173,7 @@ nav:
           - runbooks/FaunaClusterAutoRestored.md
           - runbooks/FaunaBackupFailed.md
           - runbooks/FaunaBackupNotVerified.md
+          - runbooks/FaunaRecoveryTimeTargetMissed.md
           - runbooks/FaunaScheduleBlocked.md
           - runbooks/FaunaArchiveFailing.md
           - runbooks/FaunaStoreObjectsRefused.md

@@ -288,6 +288,135 @@ spec:
                 description: The time when the backup was verified.
                 type: string
                 format: date-time
+              measurements:
+                description: >-
+                  How long each step of the verification took. The cluster's recovery time is
+                  estimated from it.
+                type: object
+                properties:
+                  read:
+                    description: >-
+                      Downloading the backup and comparing its checksums, with `verify: Checksum`.
+                    type: object
+                    properties:
+                      segments:
+                        description: The number of objects of the log archive.
+                        type: integer
+                        format: int64
+                      entries:
+                        description: The number of log entries.
+                        type: integer
+                        format: int64
+                      pairs:
+                        description: The number of document versions and index entries.
+                        type: integer
+                        format: int64
+                      bytes:
+                        description: The uncompressed size.
+                        type: integer
+                        format: int64
+                      duration:
+                        description: >-
+                          The time, such as `4s250ms`, without the waits for `spec.bandwidthLimit`.
+                        type: string
+                  restore:
+                    description: >-
+                      Restoring the backup and recomputing its state hash, with `verify: Restore`.
+                    type: object
+                    properties:
+                      segments:
+                        description: The number of objects of the log archive.
+                        type: integer
+                        format: int64
+                      entries:
+                        description: The number of log entries.
+                        type: integer
+                        format: int64
+                      pairs:
+                        description: The number of document versions and index entries.
+                        type: integer
+                        format: int64
+                      bytes:
+                        description: The uncompressed size.
+                        type: integer
+                        format: int64
+                      duration:
+                        description: >-
+                          The time, such as `4s250ms`, without the waits for `spec.bandwidthLimit`.
+                        type: string
+                  load:
+                    description: >-
+                      Loading an earlier backup, for the verification of the log archive.
+                    type: object
+                    properties:
+                      segments:
+                        description: The number of objects of the log archive.
+                        type: integer
+                        format: int64
+                      entries:
+                        description: The number of log entries.
+                        type: integer
+                        format: int64
+                      pairs:
+                        description: The number of document versions and index entries.
+                        type: integer
+                        format: int64
+                      bytes:
+                        description: The uncompressed size.
+                        type: integer
+                        format: int64
+                      duration:
+                        description: >-
+                          The time, such as `4s250ms`, without the waits for `spec.bandwidthLimit`.
+                        type: string
+                  fetch:
+                    description: Downloading the log archive that follows that backup.
+                    type: object
+                    properties:
+                      segments:
+                        description: The number of objects of the log archive.
+                        type: integer
+                        format: int64
+                      entries:
+                        description: The number of log entries.
+                        type: integer
+                        format: int64
+                      pairs:
+                        description: The number of document versions and index entries.
+                        type: integer
+                        format: int64
+                      bytes:
+                        description: The uncompressed size.
+                        type: integer
+                        format: int64
+                      duration:
+                        description: >-
+                          The time, such as `4s250ms`, without the waits for `spec.bandwidthLimit`.
+                        type: string
+                  replay:
+                    description: Applying the downloaded log.
+                    type: object
+                    properties:
+                      segments:
+                        description: The number of objects of the log archive.
+                        type: integer
+                        format: int64
+                      entries:
+                        description: The number of log entries.
+                        type: integer
+                        format: int64
+                      pairs:
+                        description: The number of document versions and index entries.
+                        type: integer
+                        format: int64
+                      bytes:
+                        description: The uncompressed size.
+                        type: integer
+                        format: int64
+                      duration:
+                        description: >-
+                          The time, such as `4s250ms`, without the waits for `spec.bandwidthLimit`.
+                        type: string
               error:
                 description: The reason why the backup failed.
                 type: string

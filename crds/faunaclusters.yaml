@@ -1427,6 +1427,23 @@ spec:
                         type: boolean
                         default: false
                     default: {}
+                  recoveryTimeTarget:
+                    description: >-
+                      The longest acceptable time from a restore request to the first write,
+                      such as `15m`. The operator takes a backup before the replay of the log
+                      would make a restore take longer. It requires `archive`. See `status.backup.recoveryTime`
+                      for the present estimate.
+                    type: string
+                    maxLength: 20
+                    pattern: ^([0-9]{1,6}(h|m|s|ms))+$
+                    x-kubernetes-validations:
+                    - rule: self.matches('^([0-9]{1,6}(h|m|s|ms))+$')
+                      message: >-
+                        use the units h, m, s and ms, such as 1h30m, or 168h for 7 days
+                    - rule: >-
+                        !self.matches('^([0-9]{1,6}(h|m|s|ms))+$') || (duration(self) >= duration('1s')
+                        && duration(self) <= duration('8760h'))
+                      message: must be from 1s to 8760h
                   scratchVolume:
                     description: >-
                       Where a backup, or the restore of one database, holds its unencrypted
@@ -1446,6 +1463,11 @@ spec:
                 - rule: >-
                     !has(self.autoRestore) || !self.autoRestore.enabled || has(self.storeRef)
                   message: backup.autoRestore requires backup.storeRef
+                - rule: >-
+                    !has(self.recoveryTimeTarget) || (has(self.archive) && self.archive.enabled)
+                  message: >-
+                    backup.recoveryTimeTarget requires backup.archive.enabled, because a backup
+                    can shorten only the replay of the log
                 default: {}
               standby:
                 description: >-
@@ -1895,6 +1917,11 @@ spec:
                   phase:
                     description: The phase of the FaunaRestore.
                     type: string
+                  estimatedWritableTime:
+                    description: >-
+                      When the cluster is expected to accept writes again, if that is known.
+                    type: string
+                    format: date-time
               restored:
                 description: >-
                   The position reached by the most recent restore from a backup.
@@ -2248,6 +2275,38 @@ spec:
                       the store.
                     type: string
                     format: date-time
+                  recoveryTime:
+                    description: >-
+                      How long a restore would take now. A small change is written about once
+                      a minute.
+                    type: object
+                    properties:
+                      estimate:
+                        description: >-
+                          The estimated time from a request to restore the latest point in place
+                          to the first write, as a duration such as `4m10s`. It leaves out a
+                          safety backup, the wait for consent, and the provisioning of volumes
+                          and nodes. It is absent until a verification has measured a backup.
+                        type: string
+                      afterBackup:
+                        description: >-
+                          The same estimate without any replay of the log. No backup can make
+                          a restore faster.
+                        type: string
+                      measuredBy:
+                        description: >-
+                          The FaunaBackup whose `status.measurements` the estimate is based
+                          on.
+                        type: string
+                      measuredTime:
+                        description: The time of that measurement.
+                        type: string
+                        format: date-time
+                      target:
+                        description: >-
+                          The `spec.backup.recoveryTimeTarget`. It is absent for a standby and
+                          in hibernation.
+                        type: string
                   lastSuccessfulName:
                     description: The name of the most recent completed backup.
                     type: string

@@ -32,6 +32,10 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Expected
+      type: string
+      priority: 1
+      jsonPath: .status.estimatedWritableTime
     - name: Database
       type: string
       priority: 1
@@ -475,6 +479,17 @@ spec:
                 format: date-time
               completedAt:
                 description: The time when the restore completed or failed.
+                type: string
+                format: date-time
+              estimatedDuration:
+                description: >-
+                  The estimated time from the end of the validation, the consent and any safety
+                  backup to the first write, such as `4m10s`. It is absent if it is unknown.
+                type: string
+              estimatedWritableTime:
+                description: >-
+                  When the cluster is expected to accept writes. It is set when the restore
+                  begins to stop the members or to create the cluster.
                 type: string
                 format: date-time
               consent:

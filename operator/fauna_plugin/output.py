@@ -1,5 +1,6 @@
 """Pure functions that format FaunaClusters, backups and restores for the terminal."""
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Literal
@@ -15,6 +16,7 @@ from fauna_operator.model.api.cluster.status import (
 )
 from fauna_operator.model.api.common import Condition, stored_status
 from fauna_operator.model.api.restore import RestoreStatus
+from fauna_operator.model.api.units import epoch, format_duration
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.conditions import condition_status, find_condition, ready_condition
 from fauna_operator.model.enums import (
@@ -38,6 +40,7 @@ RISK_REASONS = (
 FAILED_PHASES = (BackupPhase.FAILED, RestorePhase.FAILED)
 TERMINAL_PHASES = (*FAILED_PHASES, BackupPhase.COMPLETED, RestorePhase.COMPLETED)
 RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
+REMAINING_STEP_S = 10  # so that a progress line does not change every second
 
 
 def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Iterator[str]:
@@ -95,6 +98,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     yield from _block("Quarantined volumes", quarantined)
     yield from _block("Tenants", list(map(_tenant, status.get("tenants", ()))))
     if spec.backup.store_ref:
+        yield from _block("Recovery time", list(_recovery_time(cluster, now)))
         yield from _block("Recoverable times", list(_recoverable_times(cluster, now)))
     yield from _block("Backups", _backups(metadata["name"], backups))
 
@@ -183,6 +187,14 @@ def progress(resource: Object) -> str:
     return ", ".join(filter(None, (restore.phase, restore.message)))
 
 
+def timed_progress(resource: Object, now: float) -> str:
+    """Return `progress`, with the remaining time of a running restore. `now` is Unix time."""
+    expected = ""
+    if resource["kind"] == "FaunaRestore" and not has_ended(resource):
+        expected = stored_status(resource, RestoreStatus).estimated_writable_time
+    return progress(resource) + (f" ({_remaining(expected, now)})" if expected else "")
+
+
 def _backup_progress(backup: Object) -> str:
     status = stored_status(backup, BackupStatus)
     parts: list[str] = [status.reported_phase or BackupPhase.PENDING]
@@ -209,6 +221,8 @@ def restore_point_lines(resource: Object) -> Iterator[str]:
             f"restore point: {status.restored_time}, from backup {source.backup_id}"
             f" of cluster {source.cluster_id}"
         )
+    if status.estimated_duration and resource["spec"].get("dryRun"):
+        yield f"estimated time until the first write: {status.estimated_duration}"
     for warning in status.warnings:
         if warning not in status.message:
             yield f"warning: {warning}"
@@ -330,6 +344,36 @@ def _recoverable_times(cluster: Object, now: float) -> Iterator[str]:
     yield f"The store was checked at {_with_age(summary['checkedTime'], now)}."
     if not _current_condition(cluster, ConditionType.RECOVERABLE):
         yield "The spec has changed since then, so these times may be those of an earlier store."
+
+
+def _recovery_time(cluster: Object, now: float) -> Iterator[str]:
+    """Yield the rest of a running restore, or else the estimate and its measurement."""
+    status = cluster_status(cluster)
+    restore = status.get("recovery", {})
+    time = status.get("backup", {}).get("recoveryTime", {})
+    if expected := restore.get("estimatedWritableTime"):
+        yield f"FaunaRestore {restore['restore']} is running: {_remaining(expected, now)}."
+    elif "estimate" in time:
+        best = f"or {time['afterBackup']} directly after a backup"
+        yield f"A restore now would take about {time['estimate']} until the first write, {best}."
+        measured = _with_age(time["measuredTime"], now)
+        yield f"The speed was measured by FaunaBackup {time['measuredBy']} at {measured}."
+    else:
+        command = f"kubectl fauna backup create {cluster['metadata']['name']} --verify restore"
+        yield f"Unknown: no backup has been measured. To measure one: {command}"
+    if target := time.get("target"):
+        yield f"The target is {target}."
+
+
+def _remaining(expected: str, now: float) -> str:
+    """Describe the time until a restored cluster is expected to accept writes.
+
+    >>> _remaining("1970-01-01T00:01:05Z", 0), _remaining("1970-01-01T00:01:05Z", 70)
+    ('about 1m10s left', 'taking longer than estimated')
+    """
+    steps = math.ceil((epoch(expected) - now) / REMAINING_STEP_S)
+    left = format_duration(steps * REMAINING_STEP_S)
+    return f"about {left} left" if steps > 0 else "taking longer than estimated"
 
 
 def _with_age(time: str, now: float) -> str:

@@ -172,7 +172,7 @@ groups:
       - alert: FaunaBackupFailed
         expr: |-
           max by (namespace, name) (fauna_cluster_condition{condition="BackupHealthy", status="False"}) == 1
-          unless on (namespace, name) fauna_cluster_condition_reason{condition="BackupHealthy", reason="NotVerified"}
+          unless on (namespace, name) fauna_cluster_condition_reason{condition="BackupHealthy", reason=~"NotVerified|RecoveryTimeUnreachable"}
           unless on (namespace, name) fauna_cluster_condition_reason{condition="Available", reason="Hibernated"}
         for: 5m
         labels: {severity: warning}
@@ -188,6 +188,15 @@ groups:
         annotations:
           summary: 'No backup of {{ $labels.namespace }}/{{ $labels.name }} has been verified for two days'
           runbook_url: RUNBOOKS/FaunaBackupNotVerified.md
+      - alert: FaunaRecoveryTimeTargetMissed
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition_reason{condition="BackupHealthy", reason="RecoveryTimeUnreachable"})
+          or max by (namespace, name) (fauna_cluster_recovery_time_seconds > fauna_cluster_recovery_time_target_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A restore of {{ $labels.namespace }}/{{ $labels.name }} would take longer than its recovery time target'
+          runbook_url: RUNBOOKS/FaunaRecoveryTimeTargetMissed.md
       - alert: FaunaScheduleBlocked
         expr: |-
           max by (namespace, name, reason) (fauna_schedule_blocked{reason!~"Suspended|Waiting|Deleting"}) == 1

@@ -67,6 +67,7 @@ from faunadb.backup.verify import (
     read_back,
     record_damaged_part,
 )
+from faunadb.backup.work import Work
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import DATA_NAME, BulkReader, Engine
@@ -387,8 +388,10 @@ def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> Non
         random_bytes=context.random_bytes,
         created_us=manifest.last_ts,
     )
+    began_s = context.progress.busy_s()
     try:
         restoring.run(manifest, base_pairs(context.objects, manifest, context.progress))
+        context.progress.measure("restore", Work.of_backup(manifest), began_s)
     finally:
         files.close()
 

@@ -1,4 +1,4 @@
-"""Progress logging and bandwidth limiting for backup and restore commands.
+"""Progress logging, bandwidth limiting and measurements for backup and restore commands.
 
 The command reports its work with `stage` and `advance`. A background thread logs a progress line
 every five seconds, even while the command is blocked.
@@ -11,6 +11,10 @@ import threading
 import time
 from collections.abc import Callable
 from typing import Self
+
+from msgspec.structs import astuple
+
+from faunadb.backup.work import Measurement, Step, Work
 
 EVERY_S = 5.0
 MIB = 1024 * 1024
@@ -33,6 +37,8 @@ class Progress:
         self._done = 0
         self._total = 0
         self._started_s = time.monotonic()
+        self._throttled_s = 0.0
+        self._measured: dict[Step, tuple[Work, float]] = {}  # with the seconds
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -59,7 +65,25 @@ class Progress:
         self._done += byte_count
         if self._bytes_s:
             due_s = self._started_s + self._done / self._bytes_s
-            time.sleep(max(0.0, due_s - time.monotonic()))
+            wait_s = max(0.0, due_s - time.monotonic())
+            self._throttled_s += wait_s
+            time.sleep(wait_s)
+
+    def busy_s(self) -> float:
+        """Read a clock that stands still while the command waits for its bandwidth limit."""
+        return time.monotonic() - self._throttled_s
+
+    def measure(self, step: Step, work: Work, since_s: float) -> None:
+        """Add `work` to the total of a step. `since_s` is the `busy_s` at which the work began."""
+        total, seconds = self._measured.get(step, (Work(), 0.0))
+        self._measured[step] = total.plus(work), seconds + self.busy_s() - since_s
+
+    def measurements(self) -> dict[Step, Measurement]:
+        """Return the totals of the steps that were measured."""
+        return {
+            step: Measurement(*astuple(work), milliseconds=round(seconds * 1000))
+            for step, (work, seconds) in self._measured.items()
+        }
 
     def _run(self) -> None:
         while not self._ended.wait(self._every_s):

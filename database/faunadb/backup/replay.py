@@ -45,6 +45,7 @@ from faunadb.backup.progress import Progress
 from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.stores.object_store import ObjectMissing, ObjectStore
+from faunadb.backup.work import Work
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
 from faunadb.model.codec import (
     FEATURE_LEVEL,
@@ -168,12 +169,14 @@ def apply(
         term, index = machine.record.applied
         if entries[0].index != index + 1 or entries[0].term < term:
             raise Corrupt("archive", f"entry {entries[0].id} does not follow {term}/{index}")
+        began_s = progress.busy_s()
         try:
             machine.apply(entries)
         except Malformed as error:
             for entry in entries:
                 _payload(entry)  # It raises `UnsupportedFormat` for an entry of a later version.
             raise Corrupt("archive", f"after entry {index}: {error}") from error
+        progress.measure("replay", Work.of_entries(entries), began_s)
         if observe is not None:
             for entry in entries:
                 observe(transactions_in(_payload(entry)))
@@ -360,6 +363,7 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
     for segment in plan.path:
         if last_ts == plan.target.ts_us:
             return  # the next segment is not needed, and may be damaged
+        began_s = progress.busy_s()
         try:
             block = _read(objects, segment)
         except Corrupt as error:
@@ -368,7 +372,9 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
                 f" {format_micros(last_ts)}: pass it as --target-time (targetTime in a manifest)"
             )
             raise
-        progress.advance(sum(len(entry.raw) for entry in block))
+        fetched = Work.of_entries(block, segments=1)
+        progress.measure("fetch", fetched, began_s)
+        progress.advance(fetched.bytes)
         wanted = [entry for entry in block if entry.index > covered_to]
         kept = _up_to(wanted, plan.target)
         for at in range(0, len(kept), BATCH_ENTRIES):

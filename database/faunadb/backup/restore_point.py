@@ -81,6 +81,11 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
     return RestorePoint(backup.manifest, target, tuple(warnings), subfolder)
 
 
+def backup_for_latest(backups: Sequence[Backup]) -> Backup:
+    """Return the backup of a timeline from which its latest point is restored."""
+    return max(backups, key=lambda each: (each.last_index, _preference(each)))
+
+
 def has_name(timeline: Timeline, name: str) -> bool:
     """Return whether `name`, with or without a namespace, refers to a timeline's cluster."""
     return is_named(timeline.cluster, name)
@@ -169,7 +174,7 @@ def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Back
             is_transient=True,  # its first backup may be running
         )
     if index is None:
-        best = max(backups, key=lambda each: (each.last_index, _preference(each)))
+        best = backup_for_latest(backups)
         return best, Target(index=best.last_index)
     reaching = [each for each in backups if each.manifest.index <= index <= each.last_index]
     if not reaching:

@@ -37,7 +37,9 @@ from faunadb.backup.stores.object_store import (
     StoreFailed,
     record_damage,
 )
+from faunadb.backup.work import Work
 from faunadb.errors import Corrupt, UnsupportedFormat
+from faunadb.raft.entries import Entry
 from faunadb.store.keyspace import keys
 
 _DOCUMENTS_END = keys.successor(keys.DOCUMENTS)
@@ -100,6 +102,7 @@ def read_back(
     `on_documents` receives the sorted batches up to the last one that has documents.
     """
     progress.stage("verify", manifest.stored_bytes(), parts=len(manifest.parts))
+    began_s = progress.busy_s()
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
         if on_documents is None:
@@ -111,6 +114,7 @@ def read_back(
                     on_documents = None
                     break
         progress.advance(part.stored_bytes)
+    progress.measure("read", Work.of_backup(manifest), began_s)
 
 
 def base_pairs(
@@ -220,9 +224,20 @@ def _find_damage(
     return ""
 
 
-def segment_damage(objects: ObjectStore, segment: Segment) -> str:
-    """Return why a segment is damaged, or "". Raises `StoreFailed` or `Refused`."""
-    return _find_damage(objects, segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
+def segment_damage(
+    objects: ObjectStore,
+    segment: Segment,
+    on_entries: Callable[[list[Entry]], None] = lambda _: None,
+) -> str:
+    """Return why a segment is damaged, or "". Raises `StoreFailed` or `Refused`.
+
+    `on_entries` receives the entries of an intact segment.
+    """
+
+    def check(block: memoryview) -> None:
+        on_entries(decode_segment(segment, block))
+
+    return _find_damage(objects, segment.key, SEGMENT_BYTES_MAX, check)
 
 
 def find_damaged_part(objects: ObjectStore, manifest: Manifest) -> tuple[str, str] | None:

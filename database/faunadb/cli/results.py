@@ -12,6 +12,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 from faunadb.backup.create import Verify
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.replay import Target
+from faunadb.backup.work import Measurement, Step
 from faunadb.model.loads import Load
 from faunadb.model.role import Role
 
@@ -36,6 +37,7 @@ class BackupResult(Struct, frozen=True):
     state_hash: str
     manifest_sha256: str
     verified: Verify
+    measurements: dict[Step, Measurement] = {}  # of the steps that the verification has completed
     # From `backup create --verify-archive-until`.
     archive: ArchiveVerdict | UnsetType = UNSET
     archive_detail: str | UnsetType = UNSET
@@ -147,6 +149,7 @@ class DryRunResult(Struct, frozen=True):
     expected_state_hash: str | None  # None if log entries are replayed on top of the backup
     lost_after_index: int
     lost_after_ts: int
+    measurements: dict[Step, Measurement] = {}  # `read` for the backup, and `fetch` for the log
 
 
 class RestoredResult(Struct, frozen=True):

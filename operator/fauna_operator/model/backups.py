@@ -18,6 +18,7 @@ import msgspec
 from fauna_operator.model import names
 from fauna_operator.model.api.backup import BackupSpec, Record
 from fauna_operator.model.api.cluster.members import Storage
+from fauna_operator.model.api.measurements import Work
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import LAST_S, epoch
 from fauna_operator.model.conditions import find_condition
@@ -107,11 +108,13 @@ class Backup(msgspec.Struct, frozen=True):
     claim: Claim | None = None  # None once the backup has started or failed
     restore: str = ""  # UID of the FaunaRestore whose safety backup this is
     is_scheduled: bool = False
+    is_automatic: bool = False  # the operator has created it for the recovery time target
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
         """Parse a FaunaBackup. Raises `msgspec.ValidationError` if it does not match the CRD."""
         metadata = resource["metadata"]
+        labels = metadata.get("labels") or {}
         deleted_at = metadata.get("deletionTimestamp")
         status = resource.get("status") or {}
         record = Record.from_resource(resource)
@@ -130,7 +133,9 @@ class Backup(msgspec.Struct, frozen=True):
             reason=ready.get("reason"),
             claim=Claim.from_metadata(metadata) if record.phase == BackupPhase.PENDING else None,
             restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
-            is_scheduled=names.SCHEDULE in (metadata.get("labels") or {}),
+            is_scheduled=names.SCHEDULE in labels,
+            is_automatic=labels.get(names.COMPONENT) == names.AUTOMATIC_BACKUP
+            and labels.get(names.MANAGED_BY) == names.OPERATOR,
             deleted=epoch(deleted_at) if deleted_at else None,
             finalizers=tuple(metadata.get("finalizers", ())),
         )
@@ -240,6 +245,18 @@ class SourceCluster(msgspec.Struct, frozen=True):
 Micros = Annotated[int, msgspec.Meta(ge=0, le=int(LAST_S) * 1_000_000)]  # since the Unix epoch
 
 
+class RestoreWork(msgspec.Struct, frozen=True):
+    """The backup that a restore loads, and the log that it replays after that."""
+
+    backup: Work
+    log: Work
+
+    def __post_init__(self) -> None:
+        counts = (*msgspec.structs.astuple(self.backup), *msgspec.structs.astuple(self.log))
+        if not all(0 <= count < 2**63 for count in counts):
+            raise ValueError("an amount of data is out of range")
+
+
 class Recovery(msgspec.Struct, frozen=True):
     """What the archiver has found in the store. The defaults describe an unchecked store."""
 
@@ -249,6 +266,8 @@ class Recovery(msgspec.Struct, frozen=True):
     message: str = ""
     needs_backup: bool = False  # a new backup would remove the reason
     needs_other_keys: bool = False  # some backups are in no window only for lack of their key
+    latest: RestoreWork | None = None  # for the latest point; None if it has no backup
+    needed_backups: frozenset[str] = frozenset()  # the IDs of those that no earlier one can replace
 
     def __post_init__(self) -> None:
         ends = list(itertools.chain.from_iterable(self.windows))

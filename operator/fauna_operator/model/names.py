@@ -23,6 +23,7 @@ SCHEDULE = f"{GROUP}/schedule"
 AUTO_RESTORE = "auto-restore"  # the component of a FaunaRestore that the operator created
 RESEED = "reseed"  # the component of a FaunaRestore that reseeds a standby
 BASE_BACKUP = "base-backup"  # the component of a FaunaBackup that makes a cluster recoverable
+AUTOMATIC_BACKUP = "automatic-backup"  # that of one that keeps the recovery time within its target
 DATABASE = f"{GROUP}/database"
 MANAGED_BY = "app.kubernetes.io/managed-by"
 OPERATOR = "fauna-operator"  # the value of MANAGED_BY

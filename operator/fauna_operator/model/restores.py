@@ -20,7 +20,7 @@ from fauna_operator.model.api.restore import (
     RestoreStatus,
 )
 from fauna_operator.model.api.sources import ExternalBackup
-from fauna_operator.model.api.units import epoch, iso
+from fauna_operator.model.api.units import epoch, iso, seconds
 from fauna_operator.model.conditions import condition_status, conditions, readiness
 from fauna_operator.model.consent import History, Subject, consent_request
 from fauna_operator.model.desired import bootstrap_ids
@@ -201,6 +201,7 @@ class RestoreChanges(TypedDict, total=False):
     cause: AnyReason | None
     phase: RestorePhase
     message: str
+    estimated_duration: str
     cluster_uid: str
     consent: Consent | None
     start_by: str
@@ -244,6 +245,10 @@ def updated_restore_status(
     updated = msgspec.structs.replace(before, **bounded(changes))
     if not updated.started_at:
         updated = msgspec.structs.replace(updated, started_at=iso(now))
+    has_begun = updated.phase in (RestorePhase.FENCING, RestorePhase.CREATING)
+    if has_begun and updated.estimated_duration and not updated.estimated_writable_time:
+        expected = iso(now + seconds(updated.estimated_duration))
+        updated = msgspec.structs.replace(updated, estimated_writable_time=expected)
     if updated.phase in TERMINAL_PHASES and not updated.completed_at:
         updated = msgspec.structs.replace(updated, completed_at=iso(now))
     obstacle = cause if cause in PERSISTENT_REASONS else None

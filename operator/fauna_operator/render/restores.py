@@ -88,13 +88,30 @@ def base_backup_name(desired: Desired, identity: ClusterIdentity) -> str:
 def base_backup(desired: Desired, name: str, *, requires_health: bool) -> Manifest:
     """Return a base backup. After a restore or a promotion, some members may still be missing."""
     options = {} if requires_health else {"target": "Leader", "allowUnhealthyCluster": True}
+    return _own_backup(desired, name, names.BASE_BACKUP, options)
+
+
+def automatic_backup_prefix(desired: Desired) -> str:
+    """Return the name of an automatic backup without its number. It differs for each cluster."""
+    name = desired.name
+    stem = name if len(name) <= 38 else f"{name[:32]}{names.digest(name)[:6]}"
+    return f"{stem}-auto-"
+
+
+def automatic_backup(desired: Desired, number: int) -> Manifest:
+    """Return a backup for the recovery time target. Its verification measures a whole restore."""
+    name = f"{automatic_backup_prefix(desired)}{number}"
+    return _own_backup(desired, name, names.AUTOMATIC_BACKUP, {"verify": "Restore"})
+
+
+def _own_backup(desired: Desired, name: str, component: str, options: Manifest) -> Manifest:
     return {
         "apiVersion": names.API_VERSION,
         "kind": "FaunaBackup",
         "metadata": {
             "name": name,
             "namespace": desired.namespace,
-            "labels": names.labels(desired, component=names.BASE_BACKUP),
+            "labels": names.labels(desired, component=component),
         },
         "spec": {"clusterRef": {"name": desired.name}, **options},
     }

@@ -21,7 +21,7 @@ from fauna_operator.model.api.backup import BackupStatus
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.restore import RestoreStatus
-from fauna_operator.model.api.units import epoch
+from fauna_operator.model.api.units import epoch, whole_seconds
 from fauna_operator.model.conditions import ready_condition, stored_conditions
 from fauna_operator.model.enums import BackupPhase, ConditionType, Reason, RestorePhase
 from fauna_operator.model.limits import VERBATIM_FIELDS, truncated
@@ -161,6 +161,7 @@ class Metrics:
         yield from self._clusters()
         yield from self._certificates()
         yield from self._recoverable_times()
+        yield from self._recovery_times()
         yield from self._backups()
         yield from self._auto_restores()
         yield self._schedules()
@@ -280,6 +281,33 @@ class Metrics:
                 if time := first if end == "first" else last:
                     family.add_metric(key, epoch(time))
             yield family
+
+    def _recovery_times(self) -> Iterator[Metric]:
+        """Yield each cluster's estimate and target. An unknown value has no series."""
+        estimate = _family(
+            "cluster_recovery_time_seconds",
+            "Estimated time from a restore request to the first write.",
+            RESOURCE_LABELS,
+        )
+        target = _family(
+            "cluster_recovery_time_target_seconds",
+            "The recovery time target, unless the cluster is a standby or hibernated.",
+            RESOURCE_LABELS,
+        )
+        measured = _family(
+            "cluster_recovery_time_measured_timestamp_seconds",
+            "Unix time of the measurement on which the estimated recovery time is based.",
+            RESOURCE_LABELS,
+        )
+        for key, item in self._resources.get("FaunaCluster", {}).items():
+            time = cluster_status(item).get("backup", {}).get("recoveryTime", {})
+            if "estimate" in time:
+                estimate.add_metric(key, whole_seconds(time["estimate"]))
+            if "target" in time:
+                target.add_metric(key, whole_seconds(time["target"]))
+            if "measuredTime" in time:
+                measured.add_metric(key, epoch(time["measuredTime"]))
+        yield from (estimate, target, measured)
 
     def _backups(self) -> Iterator[Metric]:
         """Yield each cluster's latest backup timestamps. A cluster without any has no series."""

@@ -1,5 +1,6 @@
 """The `kubectl fauna backup restore` command, and the parts that it shares with other restores."""
 
+import time
 from contextlib import nullcontext
 from dataclasses import fields
 from functools import partial
@@ -155,7 +156,10 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **opt
         if no_wait and is_running:
             show_result(kubectl.get(RESTORE, name), name)
         else:
-            follow_to_end(partial(kubectl.get, RESTORE, name))
+            follow_to_end(
+                partial(kubectl.get, RESTORE, name),
+                lambda resource: output.timed_progress(resource, time.time()),
+            )
     if in_place and not options["accept_data_loss"]:
         click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
 

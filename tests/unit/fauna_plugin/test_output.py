@@ -217,6 +217,22 @@ def test_status_shows_the_ranges_the_gaps_and_the_possible_loss() -> None:
     ] == lines
 
 
+def test_status_shows_the_recovery_time_or_the_rest_of_a_restore() -> None:
+    def shown(**status: Any) -> str:
+        found = cluster(**status)
+        found["spec"]["backup"] = {"storeRef": {"name": "backups"}}
+        return "\n".join(output.cluster_lines(found, [], epoch("2026-01-01T12:00:30Z")))
+
+    time = {"estimate": "3m", "afterBackup": "1m", "target": "5m", "measuredBy": "nightly-7"}
+    backup = {"recoveryTime": {**time, "measuredTime": "2026-01-01T12:00:00Z"}}
+    restore = {"restore": "back", "estimatedWritableTime": "2026-01-01T12:02:00Z"}
+
+    assert "Recovery time:\n  Unknown" in shown()
+    assert "about 3m until the first write, or 1m directly after" in shown(backup=backup)
+    assert "nightly-7 at 2026-01-01T12:00:00Z (30s ago)" in shown(backup=backup)
+    assert "back is running: about 1m30s left" in shown(backup=backup, recovery=restore)
+
+
 def test_status_distinguishes_an_empty_an_unchecked_and_an_earlier_store() -> None:
     empty = recoverable_times(checkedTime="2026-01-01T12:00:00Z")
 

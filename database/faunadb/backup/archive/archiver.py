@@ -62,6 +62,7 @@ from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.replay import authentic_read_point, read_segment
 from faunadb.backup.role_records import mark_returned, record_role
 from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
+from faunadb.backup.work import Work
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
     Payload,
@@ -101,6 +102,7 @@ class ArchiveStatus(msgspec.Struct, kw_only=True):
     problem: str = ""
     failures: int = 0  # failed polls and repeated requests to the store since the process started
     archived_bytes: int = 0  # compressed bytes that were uploaded since then
+    archived_work: Work = Work()  # what those uploads hold
 
 
 class ArchiveLimits(NamedTuple):
@@ -396,11 +398,13 @@ class Archiver:
             return
         folder = self._folder
         entries = self._entries
+        work = await asyncio.to_thread(Work.of_entries, entries, segments=1)
         segment = await asyncio.to_thread(self._put, folder, entries)
         self._entries = []
         self._bytes = 0
         self._has_only_ceilings = False
         self._status.archived_index = segment
+        self._status.archived_work = self._status.archived_work.plus(work)
         self._status.archived_ts = _last_ts(entries) or self._status.archived_ts
         if not _is_idle(entries):
             self._idle_from = segment + 1

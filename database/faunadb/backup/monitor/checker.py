@@ -7,6 +7,7 @@ a restore would use. Between checks, the last window follows the segments that t
 import asyncio
 import time
 from collections.abc import Callable
+from functools import partial
 from posixpath import dirname
 
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from faunadb.backup.archive_format import Segment, parse_listing
 from faunadb.backup.catalog import Catalog, catalog_of
 from faunadb.backup.encrypted_store import secrets_warning
 from faunadb.backup.manifest import MIB
+from faunadb.backup.monitor.log_sizes import LogSizes
 from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import (
@@ -26,6 +28,7 @@ from faunadb.backup.stores.object_store import (
     record_damage,
 )
 from faunadb.backup.verify import segment_damage
+from faunadb.backup.work import Work
 
 INTERVAL_S = 30.0
 REPAIR_INTERVAL_S = 5.0  # while the promised point is not recoverable
@@ -49,6 +52,8 @@ class StoreChecker:
         self._recovery = Recovery()
         self._checked_stretch: object = None
         self._checked_point_ts = 0  # the archiver's read point at the last complete check
+        self._checked_work = Work()  # likewise, what it had archived
+        self._log_sizes = LogSizes()
         self._read_sizes: dict[str, int] = {}  # by segment key, least recently read first
         self._refused: set[str] = set()  # segments that the configured keys cannot read
         self._unrecorded: set[Segment] = set()  # damaged, but the record could not be written
@@ -63,7 +68,11 @@ class StoreChecker:
             return replace(self._recovery, reason="NotChecked", message=Recovery().message)
         if status.read_point_ts == self._checked_point_ts:  # the check shows if it is still stored
             status = replace(status, read_point_ts=0)
-        return with_progress(self._recovery, status)
+        recovery = self._recovery
+        if (latest := recovery.latest) is not None:
+            log = latest.log.plus(status.archived_work).plus(self._checked_work, -1)
+            recovery = replace(recovery, latest=replace(latest, log=log))
+        return with_progress(recovery, status)
 
     async def run(self) -> None:
         """Check the store until cancelled. A gap or a new incarnation ends the pause early."""
@@ -87,6 +96,7 @@ class StoreChecker:
         try:
             self._recovery = await asyncio.to_thread(self._assess, status)
             self._checked_point_ts = status.read_point_ts
+            self._checked_work = status.archived_work
         except StoreFailed as error:
             self._recovery = replace(
                 self.recovery(), reason="StoreUnavailable", message=str(error), needs_backup=False
@@ -102,7 +112,11 @@ class StoreChecker:
         sizes |= {key + DAMAGED: 0 for key in self._find_damage(sizes)}
         catalog = self._with_creation_times(catalog_of(self._objects, sizes.items()))
         catalog = catalog._replace(refused=tuple(sorted(self._refused.union(catalog.refused))))
-        found = assess(catalog, status, archives=self.archives)
+        self._log_sizes.forget_others(sizes)
+        log_after = partial(
+            self._log_sizes.after, sizes=sizes, archived_index=status.archived_index
+        )
+        found = assess(catalog, status, archives=self.archives, log_after=log_after)
         return replace(found, checked_us=checked_us, stored_bytes=sum(sizes.values()))
 
     def _with_creation_times(self, catalog: Catalog) -> Catalog:
@@ -151,7 +165,7 @@ class StoreChecker:
     def _is_damaged(self, segment: Segment) -> bool:
         """Read a segment. Record its damage in the store, unless another key could read it."""
         try:
-            why = segment_damage(self._objects, segment)
+            why = segment_damage(self._objects, segment, partial(self._log_sizes.add, segment))
         except ObjectMissing:
             return False  # retention deleted it after the listing
         except Refused:

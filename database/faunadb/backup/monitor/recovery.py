@@ -1,5 +1,6 @@
 """The recoverable times of one cluster ID, and the reason if the promised point is not one."""
 
+from collections.abc import Callable, Iterator
 from typing import Literal
 
 import msgspec
@@ -7,7 +8,10 @@ from msgspec.structs import replace
 
 from faunadb.backup.archive.archiver import READY_LAG_S, ArchiveStatus
 from faunadb.backup.archive_format import describe_refused
-from faunadb.backup.catalog import Catalog, Timeline
+from faunadb.backup.catalog import Backup, Catalog, Timeline
+from faunadb.backup.manifest import Manifest
+from faunadb.backup.restore_point import backup_for_latest
+from faunadb.backup.work import RestoreWork, Work
 
 Reason = Literal[
     "",
@@ -32,13 +36,22 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     needs_other_keys: bool = False  # the configured encryption keys cannot read some backups
     stored_bytes: int = 0  # the size of all objects of the cluster ID
     refused_objects: int = 0  # those among them that are known to fail authentication
+    latest: RestoreWork | None = None  # for the latest point; None if the timeline has no backup
+    needed_backups: tuple[str, ...] = ()  # the IDs of those that no earlier backup can replace
 
 
-def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recovery:
+def assess(
+    catalog: Catalog,
+    status: ArchiveStatus,
+    *,
+    archives: bool,
+    log_after: Callable[[Manifest], Work] = lambda _: Work(),
+) -> Recovery:
     """Return what the catalog of one cluster ID can restore.
 
     `status` must be older than the catalog, so that everything it counts as archived was listed
-    unless it was removed. Its incarnation is 0 if no member has responded yet.
+    unless it was removed. Its incarnation is 0 if no member has responded yet. `log_after` returns
+    the archived log that follows a backup.
     """
     # Without keys, the catalog lists encrypted backups, but a restore cannot read them.
     encrypted = [each for one in catalog.timelines for each in one.backups if each.key_id]
@@ -66,6 +79,11 @@ def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recove
         message = f"{describe_refused(doubts)}; {advice}"
     elif reason == "ArchiveDamaged" and _is_refused_ahead(current[-1], status.archived_index):
         needs_backup = False
+    latest = None
+    if current and current[-1].backups:
+        manifest = backup_for_latest(current[-1].backups).manifest
+        latest = RestoreWork(Work.of_backup(manifest), log_after(manifest))
+    needed = (each for timeline in timelines for each in _needed_backups(timeline))
     windows = tuple(sorted(window for each in timelines for window in each.windows()))
     return Recovery(
         windows=windows,
@@ -74,7 +92,19 @@ def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recove
         needs_backup=needs_backup,
         needs_other_keys=bool(encrypted) or any(each.is_refused for each in catalog.unusable),
         refused_objects=len(catalog.refused),
+        latest=latest,
+        needed_backups=tuple(each.manifest.backup_id for each in needed),
     )
+
+
+def _needed_backups(timeline: Timeline) -> Iterator[Backup]:
+    """Yield the backups whose last entry no earlier verified backup reaches through the archive."""
+    reached_index = -1
+    for backup in timeline.backups:
+        if backup.last_index > reached_index:
+            yield backup
+        if backup.manifest.verified != "none":
+            reached_index = max(reached_index, backup.last_index)
 
 
 def with_progress(recovery: Recovery, status: ArchiveStatus) -> Recovery:

@@ -182,6 +182,7 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
         expected_state_hash=manifest.state_hash if point.index == manifest.index else None,
         lost_after_index=point.index,
         lost_after_ts=point.last_ts,
+        measurements=context.progress.measurements(),
     )
 
 

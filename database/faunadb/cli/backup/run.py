@@ -68,14 +68,19 @@ def run_backup(options: dict[str, Any]) -> None:
         ids = options["cluster_id"], options["backup_id"]
         is_retry = until_s is not None and verify.find_manifest(context.objects, *ids) is not None
         result = BackupResult.of(make_backup(backup_options, context), backup_options.verify)
+        result = _measured(result, context)
         if until_s is None:
             return result
         if is_retry:  # the check may be what ended the earlier attempt
             return _with_verdict(result, "Incomplete", "an earlier attempt took the backup")
         verification = Verification(context, ids[0], options["scratch_dir"], uses_markers=True)
-        return _check_archive(result, verification, until_s - time.time())
+        return _measured(_check_archive(result, verification, until_s - time.time()), context)
 
     run_command("backup", options, work)
+
+
+def _measured(result: BackupResult, context: BackupContext) -> BackupResult:
+    return replace(result, measurements=context.progress.measurements())
 
 
 def _check_archive(
@@ -125,7 +130,7 @@ def run_verify(options: dict[str, Any]) -> None:
     def work(context: BackupContext) -> BackupResult:
         verification = Verification(context, options["cluster_id"], options["scratch_dir"])
         try:
-            return _verify_with_consequences(context, verification, options)
+            return _measured(_verify_with_consequences(context, verification, options), context)
         except OSError as error:
             cause = f"the verification stopped early, so repeat it to find other damage: {error}"
             verdict, detail = verification.unfinished(cause)

@@ -40,6 +40,7 @@ from faunadb.backup.verify import (
     object_names,
     segment_damage,
 )
+from faunadb.backup.work import Work
 from faunadb.cli.results import ArchiveVerdict
 from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt, UnsupportedFormat
@@ -225,8 +226,10 @@ class Verification:
                     self._compare(engine, plan, end)
 
     def _load(self, engine: Engine, manifest: Manifest) -> None:
+        began_s = self._progress.busy_s()
         try:
             load_backup(engine, manifest, base_pairs(self._objects, manifest, self._progress))
+            self._progress.measure("load", Work.of_backup(manifest), began_s)
         except Corrupt as error:
             self._has_failed_twice(_manifest_key(manifest), error)
             raise _Restart from error

@@ -1,4 +1,4 @@
-"""The planner for a cluster's client certificates, log archiver, replayer and base backups.
+"""The planner for a cluster's client certificates, log archiver, replayer and own backups.
 
 Members depend on none of these, so they are reconciled separately from the cluster. All functions
 are pure.
@@ -6,6 +6,7 @@ are pure.
 
 from fauna_operator.controllers.archive.base_backups import plan_base_backups
 from fauna_operator.controllers.archive.model import Observation
+from fauna_operator.controllers.archive.recovery_time import plan_automatic_backups
 from fauna_operator.model import Apply, Create, Delete
 from fauna_operator.model.actions import Expire, IssueClientCertificate
 from fauna_operator.model.certificates import BACKUP, LOAD, RENEW_BEFORE_S, REPLAY
@@ -29,7 +30,8 @@ def plan(observed: Observation, now: float) -> tuple[Action, ...]:
     replay = _plan_certificate(observed, REPLAY, now) or _plan_replayer(observed)
     backup = _plan_certificate(observed, BACKUP, now) or _plan_archiver(observed)
     load = _plan_certificate(observed, LOAD, now)
-    return (*(backup or plan_base_backups(observed, now)), *replay, *load)
+    backup = backup or (*plan_base_backups(observed, now), *plan_automatic_backups(observed, now))
+    return (*backup, *replay, *load)
 
 
 def _plan_certificate(observed: Observation, role: str, now: float) -> tuple[Action, ...]:

@@ -10,7 +10,7 @@ import msgspec
 from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import read_referents
-from fauna_operator.controllers.archive.base_backups import started_event
+from fauna_operator.controllers.archive import base_backups, recovery_time
 from fauna_operator.controllers.archive.expiry import BackupExpiry
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
@@ -48,6 +48,10 @@ SETTLING_POLL_S = 2.0  # during that time, if the condition is not true
 REPORT_AGE_S_MAX = 2.5 * POLL_S  # a report stands in for two that the archiver does not send
 ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
 NOT_TRUE: tuple[ConditionStatus, ...] = ("False", "Unknown")
+REFUSED_EVENTS = {
+    names.BASE_BACKUP: EventReason.BASE_BACKUP_REFUSED,
+    names.AUTOMATIC_BACKUP: EventReason.AUTOMATIC_BACKUP_REFUSED,
+}
 
 
 class Idle(msgspec.Struct, frozen=True):
@@ -141,7 +145,7 @@ class ArchiveReconciler(Reconciler):
             log.warning("%s/%s: %s", *self._key, refused)
         finally:  # a failed action must not leave a true condition behind
             observed = _with_refusals(observed, actions, self._refusals.current(now))
-            attempted = any(isinstance(action, Create) for action in actions)
+            attempted = {_component(action) for action in actions if isinstance(action, Create)}
             status = updated_status(observed, now, attempted=attempted)
             await self._write_status(writer, observed.desired, status, now)
         if observed.needs_archiver and not observed.members_stopped:
@@ -203,12 +207,16 @@ class ArchiveReconciler(Reconciler):
         except Refused as refused:
             replayer = names.replayer(desired.name), names.client_secret(desired.name, REPLAY)
             if isinstance(action, Create):
-                await emit(Event(EventReason.BASE_BACKUP_REFUSED, str(refused), warning=True))
+                await emit(Event(REFUSED_EVENTS[_component(action)], str(refused), warning=True))
             elif _target(action) in replayer and action not in self._refusals:
                 await emit(Event(EventReason.REPLAYER_REFUSED, str(refused), warning=True))
             raise
         if isinstance(action, Create):
-            await emit(started_event(action, observed, now))
+            await emit(
+                base_backups.started_event(action, observed, now)
+                if _component(action) == names.BASE_BACKUP
+                else recovery_time.started_event(action, observed)
+            )
 
     async def _write_status(
         self, writer: ResourceWriter, desired: Desired, status: ClusterStatus, now: float
@@ -242,6 +250,10 @@ def _stays_idle(
     if observed.uses_backups or observed.needs_replayer:
         return False
     return not plan(observed, now) and updated_status(observed, now) == status
+
+
+def _component(action: Create) -> str:
+    return str(action.manifest["metadata"]["labels"][names.COMPONENT])
 
 
 def _target(action: Action) -> str:

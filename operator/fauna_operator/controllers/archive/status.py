@@ -9,20 +9,27 @@ Note: the status of a FaunaCluster has two writers. This controller writes only 
 `status.internal.store` and `ARCHIVE_CONDITIONS`, by compare-and-set, and preserves everything else.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Literal, cast, get_args
 
 from fauna_operator.controllers.archive.base_backups import obstacle
 from fauna_operator.controllers.archive.model import Observation, listed_windows
+from fauna_operator.controllers.archive.recovery_time import (
+    recovery_time_status,
+    unreachable_target,
+    updated_record,
+)
+from fauna_operator.model import names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.api.cluster.internal_records import StoreRecord
 from fauna_operator.model.api.cluster.status import (
     BackupSummary,
     ClusterStatus,
     RecoverableRange,
+    RecoveryTime,
     internal,
 )
-from fauna_operator.model.api.units import epoch, exact_iso, iso
+from fauna_operator.model.api.units import epoch, exact_iso, iso, seconds
 from fauna_operator.model.backups import TERMINAL_PHASES, Backup, Recovery
 from fauna_operator.model.conditions import (
     ConditionState,
@@ -41,7 +48,6 @@ from fauna_operator.model.enums import (
 )
 from fauna_operator.model.enums.next_commands import ARCHIVE_COMMANDS, EVENTS, with_command
 from fauna_operator.model.limits import truncated
-from fauna_operator.model.names import KIND
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 CheckField = Literal[
@@ -60,10 +66,13 @@ RESTORING: ConditionState = (
     "the restored data is about to be backed up and checked",
 )
 RESTORE_CHECK_S_MAX = 60.0  # for the archiver to find the base backup of a restore
+ROUTINE_CHANGE_MAX = 0.1  # a larger change of the estimated recovery time is written at once
 
 
-def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> ClusterStatus:
-    """Return the cluster's whole status. `attempted` means that the plan creates a base backup."""
+def updated_status(
+    observed: Observation, now: float, *, attempted: Container[str] = ()
+) -> ClusterStatus:
+    """Return the cluster's whole status. `attempted` has the components of the planned backups."""
     before = observed.status
     states = _condition_states(observed, now)
     entries = before.get("conditions") or []
@@ -73,11 +82,13 @@ def updated_status(observed: Observation, now: float, *, attempted: bool = False
         [*others, *conditions(states, entries, observed.desired.generation, now)],
         key=lambda entry: positions.get(entry["type"], len(positions)),
     )
-    backup = _without(before.get("backup") or {}, (*CHECK_FIELDS, "logArchiving"))
+    backup = _without(before.get("backup") or {}, (*CHECK_FIELDS, "logArchiving", "recoveryTime"))
     own = ("", observed.source.cluster_id)  # a backup that never started has no cluster ID
     backup |= _latest_backups(each for each in observed.backups if each.record.cluster_id in own)
     if observed.archive_enabled:
         backup["logArchiving"] = True
+    if recovery_time := recovery_time_status(observed):
+        backup["recoveryTime"] = recovery_time
     record: StoreRecord = {}
     if observed.needs_archiver:
         backup |= _check_fields(observed)
@@ -99,7 +110,7 @@ def _with_store_record(status: ClusterStatus, record: StoreRecord) -> ClusterSta
 
 
 def _without(
-    summary: BackupSummary, keys: Iterable[Literal[CheckField, "logArchiving"]]
+    summary: BackupSummary, keys: Iterable[Literal[CheckField, "logArchiving", "recoveryTime"]]
 ) -> BackupSummary:
     remaining = summary.copy()
     for key in keys:
@@ -114,13 +125,23 @@ def is_routine(before: ClusterStatus, after: ClusterStatus) -> bool:
         backup = status.get("backup") or {}
         ends = [end for r in backup.get("recoverableRanges", ()) for end in (r["from"], r["to"])]
         fields = {key: key in CHECK_FIELDS or value for key, value in backup.items()}
+        fields["recoveryTime"] = {**_recovery_time(status), "estimate": ""}
         states = [{**each, "message": ""} for each in status.get("conditions", ())]
         return fields, ends[:-1], states, internal(status).get("store")
 
     old, new = (
         (each.get("backup") or {}).get("lastRecoverableTime", "") for each in (before, after)
     )
-    return essentials(before) == essentials(after) and old <= new
+    return essentials(before) == essentials(after) and old <= new and _is_similar(before, after)
+
+
+def _is_similar(before: ClusterStatus, after: ClusterStatus) -> bool:
+    old_s, new_s = (seconds(_recovery_time(each).get("estimate", "")) for each in (before, after))
+    return abs(new_s - old_s) <= old_s * ROUTINE_CHANGE_MAX
+
+
+def _recovery_time(status: ClusterStatus) -> RecoveryTime:
+    return (status.get("backup") or {}).get("recoveryTime", {})
 
 
 def events_for_transition(before: ClusterStatus, after: ClusterStatus) -> Iterator[Event]:
@@ -163,14 +184,14 @@ def _check_fields(observed: Observation) -> BackupSummary:
     return fields
 
 
-def _store_record(observed: Observation, now: float, *, attempted: bool) -> StoreRecord:
+def _store_record(observed: Observation, now: float, *, attempted: Container[str]) -> StoreRecord:
     record: StoreRecord = {**observed.store_record, "hash": observed.store_hash}
-    if attempted:
+    if names.BASE_BACKUP in attempted:
         record["baseBackupAttempts"] = record.get("baseBackupAttempts", 0) + 1
         record["lastBaseBackupTime"] = iso(now)
     elif not observed.recovery(now).reason:
         record.pop("baseBackupAttempts", None)
-    return record
+    return updated_record(record, observed, now, attempted=names.AUTOMATIC_BACKUP in attempted)
 
 
 def _latest_backups(backups: Iterable[Backup]) -> BackupSummary:
@@ -195,12 +216,11 @@ def _condition_states(observed: Observation, now: float) -> ConditionStates:
     states: ConditionStates = {}
     recovery = observed.recovery(now)
     if observed.uses_backups:
-        states[ConditionType.BACKUP_HEALTHY] = _with_expiry(
-            _backup_health(observed, recovery, now), observed.expiry_error
-        )
+        health = _with_expiry(_backup_health(observed, recovery, now), observed.expiry_error)
+        states[ConditionType.BACKUP_HEALTHY] = _with_target(health, unreachable_target(observed))
     if observed.needs_archiver:
         states[ConditionType.RECOVERABLE] = _recoverable(observed, recovery, now)
-    subject = KIND, observed.desired.namespace, observed.desired.name
+    subject = names.KIND, observed.desired.namespace, observed.desired.name
     for kind, (status, reason, message) in states.items():
         if reason in ARCHIVE_COMMANDS or reason in PERSISTENT_REASONS:
             command = ARCHIVE_COMMANDS.get(reason, EVENTS)
@@ -281,6 +301,11 @@ def _with_expiry(health: ConditionState, error: str) -> ConditionState:
         return health
     why = f"backups without a FaunaBackup do not expire: {truncated(error, CAUSE_BYTES_MAX)}"
     return "False", Reason.EXPIRY_FAILED, why
+
+
+def _with_target(health: ConditionState, finding: tuple[Reason, str] | None) -> ConditionState:
+    """Report an unreachable recovery time target, after any problem of the backups themselves."""
+    return ("False", *finding) if finding and health[0] != "False" else combined(health, finding)
 
 
 def _latest_outcome(backups: Iterable[Backup]) -> ConditionState:

@@ -213,7 +213,7 @@ async def _read_retention(
     """Return the policy of a new backup. It comes from the schedule, so a user cannot choose it."""
     if backup.record.phase != BackupPhase.PENDING or backup.inherited:
         return None
-    if is_managed(resource, names.COMPONENT, names.BASE_BACKUP):
+    if backup.is_automatic or is_managed(resource, names.COMPONENT, names.BASE_BACKUP):
         return RecordedRetention()
     name, _, minute = backup.name.rpartition("-")
     if not is_run_of(resource, name):

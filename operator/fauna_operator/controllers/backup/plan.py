@@ -49,7 +49,7 @@ from fauna_operator.model.enums import AnyReason, BackupPhase, Reason
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.problems import node_problem, stranded_at
 from fauna_operator.model.references import store_not_found
-from fauna_operator.model.results.jobs import BackupResult, KeepResult
+from fauna_operator.model.results.jobs import BackupResult, KeepResult, recorded_measurements
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import backup_job, delete_job, keep_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes
@@ -543,6 +543,7 @@ def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:
         manifest_sha256=result.manifest_sha256,
         verified=verified,
         verified_at=iso(view.now) if verified != "None" else "",
+        measurements=recorded_measurements(result.measurements),
         archive_check=result.archive if result.archive in ARCHIVE_VERDICTS else "",
         keep_marker=STORED if record.keep_marker else "",
         archive_check_message=truncated(result.archive_detail),

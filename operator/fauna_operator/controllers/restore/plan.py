@@ -21,7 +21,7 @@ from functools import partial
 
 import msgspec
 
-from fauna_operator.controllers.restore import database
+from fauna_operator.controllers.restore import database, duration
 from fauna_operator.controllers.restore.model import (
     Observation,
     Step,
@@ -179,6 +179,7 @@ def _start(
     if step := _await_target(request, observed, now):
         return step
     changes = _first_phase(request, source) | {"source": source}
+    changes["estimated_duration"] = duration.without_validation(request, observed)
     if request.spec.target.new_cluster is None and observed.target is not None:
         changes["cluster_uid"] = observed.target.desired.uid
     return update_status(request, now, **changes)
@@ -412,12 +413,14 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         return step
     result = job.result(ValidationResult)
     warnings = updated_warnings(request.status.warnings, result.warnings)
+    estimate = duration.after_validation(request, observed, result)
+    findings: RestoreChanges = {"warnings": warnings, "estimated_duration": estimate}
     if needs_consent(request):
-        consent = _consent_offer(request, observed, result, now)
-        return update_status(request, now, **(consent | {"warnings": warnings}))
+        consent = _consent_offer(request, observed, result, estimate, now)
+        return update_status(request, now, **(consent | findings))
     if not request.spec.dry_run:
         changes = _phase_after_validation(request)
-        return update_status(request, now, **(changes | {"warnings": warnings}))
+        return update_status(request, now, **(changes | findings))
     index = result.index
     micros = result.txn_ts
     loss = request.possible_loss(micros, now)
@@ -429,12 +432,17 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         restored_index=index,
         restored_time=iso(micros / 1e6) if micros else "",
         possible_data_loss=loss,
+        estimated_duration=estimate,
         warnings=warnings,
     )
 
 
 def _consent_offer(
-    request: RestoreRequest, observed: Observation, result: ValidationResult, now: float
+    request: RestoreRequest,
+    observed: Observation,
+    result: ValidationResult,
+    estimate: str,
+    now: float,
 ) -> RestoreChanges:
     """Return the status fields that state what would be replaced, and the code that allows it."""
     target = observed.target
@@ -455,6 +463,8 @@ def _consent_offer(
         terms = f"All data of {cluster} will be replaced with that of another cluster."
     if request.spec.source.standby:
         terms += " It will be a read-only standby."
+    if estimate:
+        terms += f" The cluster will be down for about {estimate}."
     subject = request.subject(*target.situation)
     return awaiting_consent(subject, loss, terms, now)
 

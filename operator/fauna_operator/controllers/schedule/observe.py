@@ -26,8 +26,9 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
         _summary(b) for b in runs if b.inherited and b.record.phase != BackupPhase.COMPLETED
     ]
     rejected = (backup for backup in unverified if backup.phase == BackupPhase.FAILED)
-    others = (*await _read_base_backups(kube, schedule), *rejected)
-    can_delete = any(not backup.active for backup in (*backups, *others))
+    others = (*await _read_own_backups(kube, schedule, names.BASE_BACKUP), *rejected)
+    automatic = await _read_own_backups(kube, schedule, names.AUTOMATIC_BACKUP)
+    can_delete = any(not backup.active for backup in (*backups, *others, *automatic))
     restores = await active_restores(kube, schedule.namespace) if can_delete else []
     in_use = frozenset(backup_in_use(each).backup_name for each in restores)
     name = schedule.spec.template.spec.cluster_ref.name
@@ -35,17 +36,17 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
     times = tuple(backup.at for backup in unverified)
     cluster_id = cluster_status(cluster or {}).get("clusterID", "")
-    return Observation(backups, in_use, others, hibernated, times, cluster_id)
+    return Observation(backups, in_use, others, hibernated, times, cluster_id, automatic)
 
 
-async def _read_base_backups(
-    kube: KubernetesReader, schedule: Schedule
+async def _read_own_backups(
+    kube: KubernetesReader, schedule: Schedule, component: str
 ) -> tuple[ScheduledBackup, ...]:
-    """Return the base backups of the cluster, if they share our storage."""
+    """Return the cluster's base backups or automatic backups, if they share our storage."""
     spec = schedule.spec.template.spec
     if spec.store_ref is not None:
         return ()
-    selector = {names.CLUSTER: spec.cluster_ref.name, names.COMPONENT: names.BASE_BACKUP}
+    selector = {names.CLUSTER: spec.cluster_ref.name, names.COMPONENT: component}
     return tuple(
         _summary(Backup.from_resource(item))
         for item in await kube.find(KIND, schedule.namespace, selector)
@@ -63,7 +64,9 @@ def _summary(backup: Backup) -> ScheduledBackup:
         name=backup.name,
         uid=backup.uid,
         resource_version=backup.resource_version,
-        at=float(int(minute) * MINUTE_S) if minute.isdecimal() else created,
+        at=float(int(minute) * MINUTE_S)
+        if minute.isdecimal() and not backup.is_automatic
+        else created,
         phase=record.phase,
         completed_at=record.completed_at,
         verified_at=record.verified_at,

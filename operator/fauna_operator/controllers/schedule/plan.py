@@ -75,6 +75,7 @@ class Observation(msgspec.Struct, frozen=True):
     cluster_hibernated: bool = False
     unverified_times: tuple[float, ...] = ()  # of the runs whose names inherited backups have taken
     cluster_id: str = ""  # "" if the cluster does not exist or has no identity yet
+    automatic: tuple[ScheduledBackup, ...] = ()  # the backups for the recovery time target
 
 
 class SkipRuns(msgspec.Struct, frozen=True, tag=True):
@@ -129,11 +130,14 @@ def _expired(
     that are named after a time of the schedule have the highest rank, so such a user cannot push
     the schedule's history out with many recent backups.
 
+    An automatic backup displaces no other. It expires once the runs alone would displace it,
+    because it would otherwise keep the log archive from being pruned.
+
     Backups of another cluster ID never expire. They may be all that is left of that cluster.
     """
-    backups, others = (
+    backups, others, automatic = (
         [backup for backup in group if backup.cluster_id in ("", observed.cluster_id)]
-        for group in (observed.backups, observed.others)
+        for group in (observed.backups, observed.others, observed.automatic)
     )
     on_time = [backup for backup in backups if cron.last(backup.at) == backup.at]
     regular = {backup.name for backup in on_time}
@@ -144,6 +148,9 @@ def _expired(
         counted += rank
         candidates = backups_to_delete(counted, retention, observed.in_use, now)
         expired += (each for each in candidates if each[0] in rank)
+    for backup in automatic:
+        candidates = backups_to_delete([*on_time, backup], retention, observed.in_use, now)
+        expired += (each for each in candidates if each[0] is backup)
     return expired
 
 

@@ -28,6 +28,7 @@ from fauna_operator.model.api.markers import (
     Rule,
     marked,
 )
+from fauna_operator.model.api.measurements import Measurements
 from fauna_operator.model.api.sources import ExternalBackup
 from fauna_operator.model.api.stores import BackupStore, StoreRef
 from fauna_operator.model.enums import BackupPhase
@@ -184,6 +185,10 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
     verified_at: Time = ""
     """The time when the backup was verified."""
+
+    measurements: Measurements | None = None
+    """How long each step of the verification took. The cluster's recovery time is estimated from
+    it."""
 
     archive_check: Annotated[str, INTERNAL] = ""
     """The outcome of replaying the log archive since the two previous backups. It does not affect

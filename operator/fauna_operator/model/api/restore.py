@@ -322,6 +322,14 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     completed_at: Time = ""
     """The time when the restore completed or failed."""
 
+    estimated_duration: str = ""
+    """The estimated time from the end of the validation, the consent and any safety backup to the
+    first write, such as `4m10s`. It is absent if it is unknown."""
+
+    estimated_writable_time: Time = ""
+    """When the cluster is expected to accept writes. It is set when the restore begins to stop the
+    members or to create the cluster."""
+
     cluster_uid: Annotated[str, INTERNAL] = msgspec.field(name="clusterUID", default="")
     """The `metadata.uid` of the FaunaCluster that receives the data. The restore fails if that
     object is replaced."""
@@ -425,6 +433,7 @@ FAUNA_RESTORE = CustomResource(
         Column("Phase", ".status.phase"),
         Column("Restored", ".status.restoredTime", "date"),
         Column("Age", ".metadata.creationTimestamp", "date"),
+        Column("Expected", ".status.estimatedWritableTime", wide=True),
         Column("Database", ".status.database.path", wide=True),
         Column("Index", ".status.restoredIndex", "integer", wide=True),
         Column("Lost After", ".status.possibleDataLoss.after", wide=True),

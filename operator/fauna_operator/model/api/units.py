@@ -64,6 +64,16 @@ def format_duration(whole_seconds: int) -> str:
     return "".join(f"{count}{unit}" for unit, count in parts.items() if count) or "0s"
 
 
+def format_millis(count: int) -> str:
+    """Format a number of milliseconds so that `seconds` parses it.
+
+    >>> format_millis(61_250), format_millis(7), format_millis(0)
+    ('1m1s250ms', '7ms', '0ms')
+    """
+    whole, rest = divmod(count, 1000)
+    return f"{format_duration(whole) if whole else ''}{rest}ms"
+
+
 def format_size(size: int) -> str:
     """Format a number of bytes as a quantity, rounded to a tenth of its binary unit.
 

@@ -182,6 +182,7 @@ class Reason(StrEnum):
     EXPIRY_FAILED = "ExpiryFailed"
     LAST_BACKUP_FAILED = "LastBackupFailed"
     NOT_VERIFIED = "NotVerified"
+    RECOVERY_TIME_UNREACHABLE = "RecoveryTimeUnreachable"
     ARCHIVING = "Archiving"
     BACKUP_AVAILABLE = "BackupAvailable"
 

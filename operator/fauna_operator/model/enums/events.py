@@ -60,6 +60,8 @@ class EventReason(StrEnum):
     NOT_RECOVERABLE = "NotRecoverable"
     BASE_BACKUP_STARTED = "BaseBackupStarted"
     BASE_BACKUP_REFUSED = "BaseBackupRefused"
+    AUTOMATIC_BACKUP_STARTED = "AutomaticBackupStarted"
+    AUTOMATIC_BACKUP_REFUSED = "AutomaticBackupRefused"
     RESTORE_STARTED = "RestoreStarted"
     RESTORE_FINISHED = "RestoreFinished"
     RESTORE_FAILED = "RestoreFailed"

@@ -4,15 +4,28 @@ Note: a result is untrusted, because the user chooses the image and can replace 
 lost with its pod. The defaults of a Job's result therefore describe one that is not available.
 """
 
-from collections.abc import Sequence
-from typing import Any, TypeVar
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 
 from fauna_operator.model.api.cluster.role import ClusterRole
 from fauna_operator.model.api.cluster.status import BootstrapSource
+from fauna_operator.model.api.measurements import Measurement, Measurements
+from fauna_operator.model.api.units import format_millis
 
 Result = TypeVar("Result", bound=msgspec.Struct)
+Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
+
+
+class MeasuredStep(msgspec.Struct, frozen=True):
+    """A step of a verification or a dry run. `Measurement` describes the fields."""
+
+    segments: Count = 0
+    entries: Count = 0
+    pairs: Count = 0
+    bytes: Count = 0
+    milliseconds: Count = 0
 
 
 class BackupResult(msgspec.Struct, frozen=True):
@@ -35,10 +48,11 @@ class BackupResult(msgspec.Struct, frozen=True):
     verified: str = "none"  # the level that passed, in lower case
     archive: str = ""  # the verdict on the log archive; "" if that was not to be checked
     archive_detail: str = ""
+    measurements: Mapping[str, MeasuredStep] = {}  # by the fields of `Measurements`
 
 
-class ValidationResult(msgspec.Struct, frozen=True):
-    """The result of `faunadb backup restore --dry-run`: the point that a restore would reach."""
+class RestorePoint(msgspec.Struct, frozen=True):
+    """The fields in which a dry run or a restore of one database reports its point."""
 
     from_cluster_id: str = ""
     from_incarnation: int = 0
@@ -50,7 +64,13 @@ class ValidationResult(msgspec.Struct, frozen=True):
     txn_ts: int = 0  # as in `BackupResult`
 
 
-class DatabaseRestoreResult(ValidationResult, frozen=True):
+class ValidationResult(RestorePoint, frozen=True):
+    """The result of `faunadb backup restore --dry-run`: the point that a restore would reach."""
+
+    measurements: Mapping[str, MeasuredStep] = {}  # `read` for the backup, and `fetch` for the log
+
+
+class DatabaseRestoreResult(RestorePoint, frozen=True):
     """The result of `faunadb backup restore-database`, with or without `--dry-run`."""
 
     global_id: str = ""  # "" in a dry run, like `audience`
@@ -119,6 +139,18 @@ class PruneResult(msgspec.Struct, frozen=True):
     backups: int
     objects: int
     stored_bytes: int
+
+
+def recorded_measurements(steps: Mapping[str, MeasuredStep]) -> Measurements | None:
+    """Return a result's measurements in the form of a status, or None if it has none."""
+    known = {
+        name: Measurement(
+            step.segments, step.entries, step.pairs, step.bytes, format_millis(step.milliseconds)
+        )
+        for name, step in steps.items()
+        if name in Measurements.__struct_fields__
+    }
+    return Measurements(**known) if known else None
 
 
 def updated_warnings(earlier: Sequence[str], later: Sequence[str]) -> tuple[str, ...]:

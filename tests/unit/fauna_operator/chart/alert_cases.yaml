@@ -328,6 +328,37 @@ FaunaBackupFailed:
     series:
       SHOP BackupHealthy=False: 1
       SHOP BackupHealthy/NotVerified: 1
+  - name: the recovery time target has its own alert
+    at: 6
+    series:
+      SHOP BackupHealthy=False: 1
+      SHOP BackupHealthy/RecoveryTimeUnreachable: 1
+
+FaunaRecoveryTimeTargetMissed:
+  - name: no backup can meet the target
+    at: 16
+    series:
+      SHOP BackupHealthy/RecoveryTimeUnreachable: 1
+      fauna_cluster_recovery_time_seconds{SHOP}: 90
+      fauna_cluster_recovery_time_target_seconds{SHOP}: 60
+    fires: SHOP
+  - name: the automatic backups fail
+    at: 16
+    series:
+      SHOP BackupHealthy/LastBackupFailed: 1
+      fauna_cluster_recovery_time_seconds{SHOP}: 90
+      fauna_cluster_recovery_time_target_seconds{SHOP}: 60
+    fires: SHOP
+  - name: a backup has followed a burst of writes
+    at: 16
+    series:
+      fauna_cluster_recovery_time_seconds{SHOP}: 90x10 40x10
+      fauna_cluster_recovery_time_target_seconds{SHOP}: 60
+  - name: only the namesake has a target
+    at: 16
+    series:
+      fauna_cluster_recovery_time_seconds{SHOP}: 90
+      fauna_cluster_recovery_time_target_seconds{BANK}: 60
 
 FaunaBackupNotVerified:
   - name: three days ago

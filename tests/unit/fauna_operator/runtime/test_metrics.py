@@ -106,6 +106,18 @@ def test_recoverable_times_are_exported_only_while_the_status_has_them() -> None
     assert {labels(): 1767312000.0} == found["fauna_cluster_last_recoverable_timestamp_seconds"]
 
 
+def test_recovery_time_is_exported_only_while_it_is_known() -> None:
+    metrics = Metrics()
+    time = {"estimate": "1m30s", "target": "5m", "measuredTime": "2026-01-01T00:00:00Z"}
+    metrics.record_resource(resource("FaunaCluster", status={"backup": {"recoveryTime": time}}))
+    metrics.record_resource(resource("FaunaCluster", "never-measured"))
+
+    found = series(metrics)
+
+    assert {labels(): 90} == found["fauna_cluster_recovery_time_seconds"]
+    assert {labels(): 300} == found["fauna_cluster_recovery_time_target_seconds"]
+
+
 def resource(
     kind: str, name: str = NAME, status: dict[str, object] | None = None
 ) -> dict[str, object]:

@@ -7,14 +7,18 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import astuple
 
 from fauna_operator.controllers.archive.model import CHECK_AGE_S_MAX
+from faunadb.backup.archive.archive_retention import trim
 from faunadb.backup.archive.archiver import ArchiveStatus
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.recovery import Recovery
 from faunadb.backup.stores.object_store import FolderObjectStore, StoreFailed, record_damage
+from faunadb.backup.verify import discard
+from faunadb.backup.work import Work
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
 from support.recoverability.fakes import VirtualLoop
@@ -183,3 +187,65 @@ def test_slow_check_is_repeated_before_the_operator_distrusts_it(
         loop.run_until_complete(asyncio.wait_for(checker.run(), 2500))
 
     assert began_s[1] + 200 - began_s[0] < CHECK_AGE_S_MAX
+
+
+def log_work(archive: Archive) -> Work:
+    latest = archive.checker.recovery().latest
+    assert latest is not None
+    return latest.log
+
+
+def test_report_has_the_log_after_the_backup_that_a_restore_would_select(tmp_path: Path) -> None:
+    archive = Archive(tmp_path)
+    archive.history.backup("unverified", 4.5, verified="none")
+    archive.check()
+    assert (3, 3) == (log_work(archive).segments, log_work(archive).entries)
+
+    checked = log_work(archive)
+    archive.status.archived_work = Work(1, 2, 3, 4)
+    assert checked.plus(Work(1, 2, 3, 4)) == log_work(archive)
+
+    archive.history.backup("b2", 4.6)
+    archive.check()
+    assert Work() == log_work(archive)
+
+    archive.status.incarnation = 2
+    assert archive.check().latest is None
+
+
+def test_segments_that_are_not_read_yet_count_like_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive = Archive(tmp_path)
+    archive.history.backup("b2", 4.5)
+    for index in range(6, 16):
+        archive.history.write(index).archive(index, index)
+    archive.status.archived_index = 15
+    monkeypatch.setattr("faunadb.backup.monitor.checker.FIRST_READS_MAX", (2, 10**6))
+
+    archive.check()
+
+    assert (10, 10, 10) == astuple(log_work(archive))[:3]
+
+
+@pytest.mark.parametrize("has_gap", [False, True])
+@pytest.mark.parametrize("verified", ["none", "checksum"])
+def test_only_needed_backups_extend_the_recoverable_times(
+    tmp_path: Path, verified: str, *, has_gap: bool
+) -> None:
+    archive = Archive(tmp_path)
+    history = archive.history
+    history.backup("b2", 4.5, verified=verified)
+    history.write(5).backup("b3", 5.5)
+    history.write(6).archive(6, 7)
+    history.write(7).backup("b4", 7.5)
+    if has_gap:
+        (tmp_path / archive.keys["middle"]).unlink()
+    before = archive.check()
+    assert not {"b1", "b2", "b3", "b4"} <= set(before.needed_backups) or verified == "none"
+
+    for backup_id in {"b1", "b2", "b3", "b4"} - set(before.needed_backups):
+        discard(archive.objects, CLUSTER_ID, backup_id)
+    trim(archive.objects, CLUSTER_ID)
+
+    assert before.windows == archive.check().windows

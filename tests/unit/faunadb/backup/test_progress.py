@@ -2,11 +2,13 @@
 
 import threading
 import time
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from faunadb.backup.progress import Progress
+from faunadb.backup.work import Measurement, Work
 
 
 def test_progress_is_logged_while_the_work_is_blocked() -> None:
@@ -50,3 +52,20 @@ def test_bandwidth_limit_applies_to_each_stage() -> None:
     for _ in range(10):
         progress.advance(1 << 20)
     assert time.monotonic() - started_s >= 0.2
+
+
+def test_measurement_leaves_out_the_waits_for_the_bandwidth_limit(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    elapsed_s: list[float] = []
+    clock = SimpleNamespace(monotonic=lambda: sum(elapsed_s), sleep=elapsed_s.append)
+    monkeypatch.setattr("faunadb.backup.progress.time", clock)
+    progress = Progress(lambda *_, **__: None, mib_s=1)
+    for _ in range(2):
+        began_s = progress.busy_s()
+        clock.sleep(1.5)
+        progress.advance(10 << 20)
+        progress.measure("read", Work(bytes=10 << 20), began_s)
+
+    assert 20 == clock.monotonic()
+    assert {"read": Measurement(bytes=20 << 20, milliseconds=3000)} == progress.measurements()

@@ -155,6 +155,8 @@ def _restore_fields(desired: Desired, observed: Observed) -> ClusterStatus:
     if observed.restore_requests:
         active = observed.restore_requests[0]
         fields["recovery"] = {"restore": active.name, "phase": active.status.phase}
+        if expected := active.status.estimated_writable_time:
+            fields["recovery"]["estimatedWritableTime"] = expected
     # The Job of a terminating PVC may belong to an earlier restore.
     pvcs = (pvc for pvc in observed.inventory.pvcs if not pvc.deleting)
     pvc_uids = {pvc.uid for pvc in pvcs if pvc.cluster_uid == desired.uid}

@@ -93,6 +93,11 @@ class AutoRestore(msgspec.Struct, frozen=True):
         "!has(self.autoRestore) || !self.autoRestore.enabled || has(self.storeRef)",
         "backup.autoRestore requires backup.storeRef",
     ),
+    Rule(
+        "!has(self.recoveryTimeTarget) || (has(self.archive) && self.archive.enabled)",
+        "backup.recoveryTimeTarget requires backup.archive.enabled, because a backup can shorten"
+        " only the replay of the log",
+    ),
 )
 class Backups(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The `spec.backup` block of a FaunaCluster."""
@@ -107,6 +112,11 @@ class Backups(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
     auto_restore: AutoRestore = AutoRestore()
     """Automatic recovery from the store after the loss of every member's volume."""
+
+    recovery_time_target: Annotated[Duration, duration_range("1s", "8760h"), OPTIONAL] = ""
+    """The longest acceptable time from a restore request to the first write, such as `15m`. The
+    operator takes a backup before the replay of the log would make a restore take longer. It
+    requires `archive`. See `status.backup.recoveryTime` for the present estimate."""
 
     scratch_volume: Annotated[str, OneOf("EmptyDir", "StorageClass")] = "EmptyDir"
     """Where a backup, or the restore of one database, holds its unencrypted copy of the data.

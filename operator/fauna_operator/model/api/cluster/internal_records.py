@@ -4,6 +4,7 @@ from typing import Annotated, TypedDict
 
 from fauna_operator.model.api.common import Int64, Time
 from fauna_operator.model.api.markers import REQUIRED
+from fauna_operator.model.objects import Object
 
 
 class WatermarkStatus(TypedDict, total=False):
@@ -59,3 +60,16 @@ class StoreRecord(TypedDict, total=False):
 
     lastBaseBackupTime: Time
     """The time when the operator last started such a backup."""
+
+    automaticBackupNumber: int
+    """The number at the end of the name of the last automatic backup."""
+
+    automaticBackupAttempts: int
+    """The number of automatic backups that the operator has started since one last met the recovery
+    time target. Each one doubles the delay before the next."""
+
+    lastAutomaticBackupTime: Time
+    """The time when the operator last started such a backup."""
+
+    measurements: Object
+    """The `status.measurements` of the FaunaBackup from which the recovery time is estimated."""

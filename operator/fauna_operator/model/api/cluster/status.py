@@ -283,6 +283,9 @@ class RecoveryStatus(TypedDict, total=False):
     phase: Annotated[RestorePhase, UNVALIDATED]
     """The phase of the FaunaRestore."""
 
+    estimatedWritableTime: Time
+    """When the cluster is expected to accept writes again, if that is known."""
+
 
 class RestoredStatus(TypedDict, total=False):
     """The `status.restored` of a FaunaCluster."""
@@ -476,6 +479,27 @@ RecoverableRange = TypedDict(
 )
 
 
+class RecoveryTime(TypedDict, total=False):
+    """The `status.backup.recoveryTime` of a FaunaCluster."""
+
+    estimate: str
+    """The estimated time from a request to restore the latest point in place to the first write, as
+    a duration such as `4m10s`. It leaves out a safety backup, the wait for consent, and the
+    provisioning of volumes and nodes. It is absent until a verification has measured a backup."""
+
+    afterBackup: str
+    """The same estimate without any replay of the log. No backup can make a restore faster."""
+
+    measuredBy: str
+    """The FaunaBackup whose `status.measurements` the estimate is based on."""
+
+    measuredTime: Time
+    """The time of that measurement."""
+
+    target: str
+    """The `spec.backup.recoveryTimeTarget`. It is absent for a standby and in hibernation."""
+
+
 class BackupSummary(TypedDict, total=False):
     """The `status.backup` of a FaunaCluster, which the archive controller writes."""
 
@@ -495,6 +519,9 @@ class BackupSummary(TypedDict, total=False):
 
     checkedTime: Time
     """The time when the recoverable times were computed from the objects in the store."""
+
+    recoveryTime: RecoveryTime
+    """How long a restore would take now. A small change is written about once a minute."""
 
     lastSuccessfulName: str
     """The name of the most recent completed backup."""

@@ -487,3 +487,21 @@ def test_retention_never_deletes_protected_data(protection: str) -> None:
 
     assert protected <= set(env.store)
     assert (3, 6) == (len(protected), len(env.store))
+
+
+def test_automatic_backups_displace_no_run_and_expire_with_the_retained_period() -> None:
+    scenario = Scenario(with_schedule(new_environment(), retention={"keepLast": 2}))
+    labels = {names.MANAGED_BY: names.OPERATOR, names.COMPONENT: names.AUTOMATIC_BACKUP}
+    automatic = ["orders-auto-1", "orders-auto-2"]
+    asyncio.run(scenario.advance(HOUR, step=HOUR))
+    for name in automatic:
+        metadata = {"name": name, "labels": {**labels, names.CLUSTER: CLUSTER}}
+        scenario.env.put({**backup(), "metadata": metadata})
+        asyncio.run(scenario.advance(60))
+
+    asyncio.run(scenario.advance(HOUR, step=HOUR))
+    assert [*backup_names(1, 2), *automatic] == sorted(scenario.backups())
+
+    asyncio.run(scenario.advance(HOUR, step=HOUR))
+    asyncio.run(scenario.reconcile_all())
+    assert backup_names(2, 3) == sorted(scenario.backups())

@@ -4,16 +4,16 @@ A restore starts a new incarnation, whose log archive can be replayed only on to
 that incarnation. The base backup makes every write after the restore recoverable. It also records
 in the store that the earlier incarnation was abandoned.
 
-Note: writes wait for the base backup for at most `HOLD_S_MAX`, so that a slow or failing store
-cannot prolong an outage. The backup's snapshot is normally taken well within that time.
+Note: writes wait for the base backup for at most `BASE_BACKUP_HOLD_S_MAX`, so that a slow or
+failing store cannot prolong an outage. The backup's snapshot is normally taken well within
+that time.
 """
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Create
 from fauna_operator.model.enums import Reason
+from fauna_operator.model.recovery_time import BASE_BACKUP_HOLD_S_MAX
 from fauna_operator.render.restores import base_backup, base_backup_name
-
-HOLD_S_MAX = 60.0
 
 
 def take_base_backup(view: View) -> Outcome:
@@ -35,7 +35,7 @@ def take_base_backup(view: View) -> Outcome:
     if backup.finished or not settings.archive.enabled:
         return NOTHING
     has_all_voters = len(view.configuration.voters) >= view.desired.spec.voters
-    if has_all_voters and view.now - backup.created < HOLD_S_MAX:
+    if has_all_voters and view.now - backup.created < BASE_BACKUP_HOLD_S_MAX:
         return Outcome.stop(
             Reason.RECOVERING, f"waiting for FaunaBackup {name} before enabling writes"
         )
