@@ -3,13 +3,15 @@
     make bench NAME=sizing_report
 
 They are written from the results of `bench.sizing`, `bench.scrub`, `bench.large_member`,
-`bench.scaling`, `bench.two_clusters` and `bench.operator_cost`. A table replaces the one that has
-the same first heading. The data limits are computed by the code that enforces them.
+`bench.recovery_time`, `bench.scaling`, `bench.two_clusters` and `bench.operator_cost`. A table
+replaces the one that has the same first heading. The data limits are computed by the code that
+enforces them.
 """
 
 import json
 import re
 from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from pathlib import Path
 from statistics import fmean
 from typing import Any
@@ -27,7 +29,6 @@ DESIGN = results.ROOT / "docs" / "internals" / "storage-design.md"
 VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
 FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
 SMALL, MEDIUM, LARGE = "100", "1024", "10240"  # the runs of `bench.large_member`, in MiB
-ESTIMATES = {"100 GiB": 100 * 1024, "1 TiB": 1024 * 1024}
 READS_PER_S = 3000
 STEPS = {
     "failover": "Leader killed",
@@ -55,6 +56,7 @@ def pages() -> dict[Path, str]:
             list(_bandwidth(sizing)),
             list(_times(large)),
             list(_load(large)),
+            list(_restores(_read("recovery-time.json")["runs"])),
             list(_verification(sizing)),
         ],
         CPU_GUIDE: [
@@ -98,19 +100,35 @@ def _bandwidth(sizing: dict[str, Any]) -> Iterator[Row]:
 
 
 def _times(large: dict[str, Any]) -> Iterator[Row]:
-    yield "Operation", "Tested size", "Measured", *(f"{name}, estimated" for name in ESTIMATES)
-    for title, step, path, is_proportional in (
-        ("Start after a power loss", "power-loss", ["seconds"], False),
-        ("Write pause after a leader kill", "failover", ["writes", "longest_pause_s"], False),
-        ("Replace a member", "replace", ["seconds"], True),
-        ("Back up and read the backup back", "backup", ["seconds"], True),
-        ("Restore until the first member serves", "restore", ["seconds"], True),
+    yield "Operation", "Tested size", "Measured"
+    for title, step, path in (
+        ("Start after a power loss", "power-loss", ["seconds"]),
+        ("Write pause after a leader kill", "failover", ["writes", "longest_pause_s"]),
+        ("Replace a member", "replace", ["seconds"]),
+        ("Back up and read the backup back", "backup", ["seconds"]),
+        ("Restore until the first member serves", "restore", ["seconds"]),
     ):
         if tested_mib := _largest_mib(large, step):
             seconds = _find(large, str(tested_mib), step, *path)
-            scales = (mib / tested_mib if is_proportional else 1 for mib in ESTIMATES.values())
-            estimates = (_duration(seconds * scale) for scale in scales)
-            yield title, _size(tested_mib), _duration(seconds), *estimates
+            yield title, _size(tested_mib), _duration(seconds)
+
+
+def _restores(runs: Sequence[dict[str, Any]]) -> Iterator[Row]:
+    yield (
+        *("Restored documents", "Backup", "Replayed entries", "Replayed log"),
+        *("Estimated", "Measured", "Ratio", "Load average"),
+    )
+    for run in sorted(runs, key=itemgetter("documents", "size", "replay")):
+        yield (
+            f"{run['count']:,} {run['documents']}",
+            f"{run['backup']['bytes'] / MIB:,.0f} MiB",
+            f"{run['log']['entries']:,}",
+            f"{run['log']['bytes'] / MIB:,.0f} MiB",
+            f"{run['estimate_s']:.0f} s",
+            f"{run['actual_s']:.0f} s",
+            f"{run['estimate_s'] / run['actual_s']:.2f}",
+            str(run["load_average"]),
+        )
 
 
 def _verification(sizing: dict[str, Any]) -> Iterator[Row]:

@@ -11,6 +11,14 @@ PROPERTY = (
 
 MUTATIONS = (
     Mutation(
+        name="backup after a gap in the archive counts as replaceable",
+        file="backup/monitor/recovery.py",
+        old="if backup.last_index > reached_index:",
+        new="if reached_index < 0:",
+        test="tests/unit/faunadb/backup/test_checker.py"
+        "::test_only_needed_backups_extend_the_recoverable_times",
+    ),
+    Mutation(
         name="document that had expired at the restored time counts as lost",
         file="backup/expired_documents.py",
         old="sum(map(self._restored_us.__lt__, sample.expiries_us.values()))",

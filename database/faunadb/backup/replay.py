@@ -372,11 +372,10 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
                 f" {format_micros(last_ts)}: pass it as --target-time (targetTime in a manifest)"
             )
             raise
-        fetched = Work.of_entries(block, segments=1)
-        progress.measure("fetch", fetched, began_s)
-        progress.advance(fetched.bytes)
+        progress.advance(sum(len(entry.raw) for entry in block))
         wanted = [entry for entry in block if entry.index > covered_to]
         kept = _up_to(wanted, plan.target)
+        progress.measure("fetch", Work.of_entries(kept, segments=1), began_s)
         for at in range(0, len(kept), BATCH_ENTRIES):
             yield kept[at : at + BATCH_ENTRIES]
         if kept is not wanted:

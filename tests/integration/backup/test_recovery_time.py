@@ -14,13 +14,13 @@ from support.process.cluster import Cluster, cluster, free_addresses, run_progra
 pytestmark = pytest.mark.process
 
 DOCUMENTS = 500
-TEXT_BYTES = 2000
+TEXT_BYTES = 200
 
 
 def write(members: Cluster) -> int:
-    """Create `DOCUMENTS` very compressible documents, and return the commit index."""
-    create = f'Set.sequence(0, 100).forEach(n => T.create({{text: "{"x" * TEXT_BYTES}" + n}}))'
-    for _ in range(DOCUMENTS // 100):
+    """Create `DOCUMENTS` documents, and return the commit index."""
+    create = f'Set.sequence(0, 5).forEach(n => T.create({{text: "{"x" * TEXT_BYTES}" + n}}))'
+    for _ in range(DOCUMENTS // 5):
         assert 200 == members.leader().query(create).status
     return int(members.leader().status()["commit"])
 
@@ -60,11 +60,13 @@ def test_archiver_predicts_the_work_that_a_verification_measures(tmp_path: Path)
 
     steps = msgspec.convert(json.loads(created.stdout), BackupResult).measurements
     assert {"read", "load", "fetch", "replay"} == steps.keys()
-    assert (before.backup.pairs, before.backup.bytes) == (steps["load"].pairs, steps["load"].bytes)
+    # The new backup is loaded too if the archive has not reached its last entry.
+    assert steps["load"].bytes - before.backup.bytes in (0, steps["read"].bytes)
     assert steps["replay"].milliseconds > 0
-    assert steps["replay"].bytes > DOCUMENTS * 100
-    assert before.log.pairs < 10
+    assert steps["replay"].bytes > DOCUMENTS * 50
+    assert before.log.pairs < DOCUMENTS / 10
     fetched = msgspec.convert(dry_run, ValidationResult).measurements["fetch"]
+    # A segment that begins before the backup counts in proportion to its entries.
     for log in (predicted.log, after_restart.log, fetched):
-        assert steps["replay"].pairs == pytest.approx(log.pairs, rel=0.05)
-        assert steps["replay"].bytes == pytest.approx(log.bytes, rel=0.05)
+        assert steps["replay"].pairs == pytest.approx(log.pairs, rel=0.15)
+        assert steps["replay"].bytes == pytest.approx(log.bytes, rel=0.15)

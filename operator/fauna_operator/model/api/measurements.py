@@ -38,10 +38,10 @@ class Measurements(msgspec.Struct, frozen=True, omit_defaults=True):
     """Restoring the backup and recomputing its state hash, with `verify: Restore`."""
 
     load: Measurement | None = None
-    """Loading an earlier backup, for the verification of the log archive."""
+    """Loading the backups on which the verification of the log archive starts."""
 
     fetch: Measurement | None = None
-    """Downloading the log archive that follows that backup."""
+    """Downloading the log archive that follows those backups."""
 
     replay: Measurement | None = None
     """Applying the downloaded log."""

@@ -242,7 +242,7 @@ def test_only_needed_backups_extend_the_recoverable_times(
     if has_gap:
         (tmp_path / archive.keys["middle"]).unlink()
     before = archive.check()
-    assert not {"b1", "b2", "b3", "b4"} <= set(before.needed_backups) or verified == "none"
+    assert has_gap or "b3" not in before.needed_backups
 
     for backup_id in {"b1", "b2", "b3", "b4"} - set(before.needed_backups):
         discard(archive.objects, CLUSTER_ID, backup_id)

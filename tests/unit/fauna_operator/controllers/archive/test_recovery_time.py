@@ -148,6 +148,7 @@ def test_slowly_growing_estimate_is_written_once_a_minute() -> None:
     assert len(versions) <= 1 + 8 * POLL_S / ROUTINE_WRITE_S
 
 
+@pytest.mark.slow
 def test_target_holds_under_a_steady_load_and_two_backups_are_kept() -> None:
     cluster = Timed("5m")
     entries, highest_s = 0, 0.0

@@ -1,0 +1,91 @@
+"""The recovery time target under a steady write load, with a real S3 server."""
+
+import base64
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from fauna_operator.model.api.units import seconds
+from support.e2e.backups import TIMEOUT_S, BackupEnv, backup_env
+from support.e2e.sessions import connect
+from support.e2e.terminal import Terminal
+
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+
+ROOM_S = 30  # between the time directly after a backup and the target
+TEXT_BYTES = 100_000
+PAUSE_S = 0.05  # between two writes
+
+
+def set_target(env: BackupEnv, target: str) -> None:
+    env.cluster.api.merge(env.database.path, {"spec": {"backup": {"recoveryTimeTarget": target}}})
+
+
+def recovery_time(env: BackupEnv) -> Json:
+    found: Json = env.database.status()["backup"].get("recoveryTime", {})
+    return found
+
+
+def automatic_backups(env: BackupEnv) -> dict[str, str]:
+    """Return the phase of each automatic backup."""
+    selector = "labelSelector=fauna.dev/component=automatic-backup"
+    found = env.cluster.api.items(f"{env.path('faunabackups')}?{selector}")
+    return {each["metadata"]["name"]: each.get("status", {}).get("phase", "") for each in found}
+
+
+def write_steadily(env: BackupEnv, stopped: threading.Event) -> None:
+    with connect(env.database) as client:
+        client.query('Collection.create({name: "Load"}).name')
+        while not stopped.wait(PAUSE_S):
+            text = base64.b64encode(os.urandom(TEXT_BYTES * 3 // 4)).decode()
+            client.query("Load.create({text: text}).id", text=text)
+
+
+def test_target_holds_across_automatic_backups(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with backup_env(kubernetes, namespace, tmp_path / "s3", replicas=1) as env:
+        env.archive(enabled=True)
+        first_time = env.database.status()["backup"]["firstRecoverableTime"]
+        set_target(env, "1s")
+        env.await_condition("BackupHealthy", "RecoveryTimeUnreachable")
+        assert {"orders-auto-1": "Completed"} == automatic_backups(env), "it has measured a restore"
+
+        target_s = int(seconds(recovery_time(env)["afterBackup"])) + ROOM_S
+        set_target(env, f"{target_s}s")
+        estimates_s: list[float] = []
+        stopped = threading.Event()
+
+        def has_three_more() -> bool:
+            assert not writer.done(), writer.exception()
+            estimates_s.append(seconds(recovery_time(env)["estimate"]))
+            return automatic_backups(env).get("orders-auto-4") == "Completed"
+
+        with ThreadPoolExecutor(1) as pool:
+            writer = pool.submit(write_steadily, env, stopped)
+            try:
+                wait_for(
+                    "three more automatic backups",
+                    has_three_more,
+                    seconds_max=TIMEOUT_S,
+                    every=1,
+                    progress=lambda: tuple(automatic_backups(env)),
+                )
+            finally:
+                stopped.set()
+
+        print(f"target {target_s} s, estimates {[each for each, _ in groupby(estimates_s)]}")
+        assert max(estimates_s) <= target_s
+        for name in ("orders-auto-1", "orders-auto-2"):
+            env.await_gone(name)
+        assert {"orders-auto-3", "orders-auto-4"} <= automatic_backups(env).keys()
+        assert first_time == env.database.status()["backup"]["firstRecoverableTime"]
+        _, shown = Terminal(env.database, tmp_path).run("kubectl fauna -n shop status orders")
+        assert "A restore now would take about" in shown
