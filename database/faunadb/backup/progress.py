@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Self
 
-from msgspec.structs import astuple
+from msgspec.structs import asdict
 
 from faunadb.backup.work import Measurement, Step, Work
 
@@ -81,7 +81,7 @@ class Progress:
     def measurements(self) -> dict[Step, Measurement]:
         """Return the totals of the steps that were measured."""
         return {
-            step: Measurement(*astuple(work), milliseconds=round(seconds * 1000))
+            step: Measurement(**asdict(work), milliseconds=round(seconds * 1000))
             for step, (work, seconds) in self._measured.items()
         }
 
