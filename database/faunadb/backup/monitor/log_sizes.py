@@ -49,16 +49,17 @@ class LogSizes:
             path = [each for each in path if each.first <= archived_index]
         read = Work()
         read_bytes = 0
-        unread_bytes = 0.0
+        unread_bytes = 0
         entries = 0
         for segment in path:
             count = segment.last - backup.index - entries  # An earlier one can overlap with it.
             share = count / (segment.last - segment.first + 1)
             entries += count
+            stored_bytes = round(share * sizes.get(segment.key, 0))  # A refused one is not listed.
             if work := self._known.get(segment.key):
                 read = read.plus(work, share)
-                read_bytes += round(share * sizes[segment.key])
+                read_bytes += stored_bytes
             else:
-                unread_bytes += share * sizes[segment.key]
+                unread_bytes += stored_bytes
         total = read.plus(read, unread_bytes / max(read_bytes, 1))
         return replace(total, segments=len(path), entries=entries)
