@@ -45,6 +45,7 @@ from faunadb.backup.progress import Progress
 from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.stores.object_store import ObjectMissing, ObjectStore
+from faunadb.backup.work import Work
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
 from faunadb.model.codec import (
     FEATURE_LEVEL,
@@ -167,12 +168,14 @@ def apply(
     for entries in _entries(plan, objects, progress):
         term, index = machine.record.applied
         _check_follows(entries[0], term, index)
+        began_s = progress.busy_s()
         try:
             machine.apply(entries)
         except Malformed as error:
             for entry in entries:
                 _payload(entry)  # It raises `UnsupportedFormat` for an entry of a later version.
             raise Corrupt("archive", f"after entry {index}: {error}") from error
+        progress.measure("replay", Work.of_entries(entries), began_s)
         if observe is not None:
             for entry in entries:
                 observe(transactions_in(_payload(entry)))
@@ -363,6 +366,7 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
     for segment in plan.path:
         if last_ts == plan.target.ts_us:
             return  # the next segment is not needed, and may be damaged
+        began_s = progress.busy_s()
         try:
             block = _read(objects, segment)
         except Corrupt as error:
@@ -374,6 +378,7 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
         progress.advance(sum(len(entry.raw) for entry in block))
         wanted = [entry for entry in block if entry.index > covered_to]
         kept = _up_to(wanted, plan.target)
+        progress.measure("fetch", Work.of_entries(kept, segments=1), began_s)
         for at in range(0, len(kept), BATCH_ENTRIES):
             yield kept[at : at + BATCH_ENTRIES]
         if kept is not wanted:
