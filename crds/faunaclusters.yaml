@@ -695,8 +695,7 @@ spec:
                       leader hashes the passwords of all logins, and otherwise the member that
                       receives a login does. `wrongPasswordsMax` is the number of wrong passwords
                       after which a credential's password checks are refused. The credential
-                      regains one each minute. Its default is 20, and 0 means no limit. It requires
-                      members of version 0.4.
+                      regains one each minute. Its default is 20, and 0 means no limit.
                     type: object
                     additionalProperties:
                       type: integer

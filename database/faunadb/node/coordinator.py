@@ -173,7 +173,6 @@ class Coordinator:
                 self._on_member_status(sender, message)
             case ClusterTime():
                 self._on_cluster_time(message)
-                self._passwords.on_cluster_time(message)
             case PasswordQuestion():
                 self._passwords.on_question(sender, message)
             case PasswordVerdict():

@@ -368,7 +368,6 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     # Set by a member of a standby: the current time, by which credentials expire. Otherwise 0.
     now_us: int = 0
     # Identifies a request that was admitted as a login, also once it has become an ordinary query.
-    # A member of version 0.3.0 leaves it 0, and its logins have no `LoginBudget`.
     login_id: int = 0
 
 

@@ -321,8 +321,6 @@ def _wait_for(kubectl: Kubectl, name: str, is_done: Callable[[Object], bool]) ->
         nonlocal give_up_s
         if not is_observed(resource):
             return False
-        if "cluster" not in resource["status"]:
-            raise Refused("the operator cannot move a database; upgrade it to 0.4.0 or later")
         if is_done(resource):
             return True
         status = resource["status"]

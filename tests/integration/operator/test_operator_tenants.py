@@ -651,7 +651,8 @@ def test_successor_inherits_no_access_whatever_the_tenant_has_prepared(
     assert site.works(site.key("blog"))
 
 
-def test_members_of_0_3_0_lose_the_issued_keys_and_pass_nothing_on(tmp_path: Path) -> None:
+def test_feature_level_1_loses_the_issued_keys_and_passes_nothing_on(tmp_path: Path) -> None:
+    """A member of version 0.3.0 stands for a cluster whose level has not risen yet."""
     old = released_version("0.3.0", tmp_path)
     with cluster(1, environments={1: old.environment}) as members:
         site = Site(members.leader())

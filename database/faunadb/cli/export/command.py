@@ -118,10 +118,5 @@ def _show_summary(destination: str, manifests: dict[str, "Manifest"]) -> None:
     show_result(result, *lines)
     if omitted:
         click.echo(f"These child databases were left out: {', '.join(omitted)}.")
-    if len({each.snapshot_ts for each in manifests.values()}) > 1:
-        click.echo(
-            "Warning: The databases were exported as of different times. For a common time, "
-            "upgrade all members."
-        )
     if any(each["credentials"] for each in contents.values()):
         click.echo("The export contains password hashes. Keep it private.")

@@ -17,9 +17,6 @@ from faunadb.fql.wire.exports import (
 )
 from faunadb.model.limits import DISABLED
 
-_CHILDREN = """Database.all().toArray().map(each => {
-  definition: each { name, typechecked, protected, priority, limits }
-})"""
 _MODE = "Database.byName(name)?.mode"
 
 
@@ -27,10 +24,7 @@ class ExportSource(ClusterClient):
     """The database that is exported. Methods raise `RequestFailed`."""
 
     def start(self, snapshot: ExportSnapshot | None) -> ExportStart:
-        """Return the schema and the collections at `snapshot`, or fix a new point in time.
-
-        A member of version 0.3.0 always fixes a new one.
-        """
+        """Return the schema and the collections at `snapshot`, or fix a new point in time."""
         request = msgspec.json.encode({"snapshot": snapshot})
         return self.post_json(START_PATH, request, ExportStart)
 
@@ -44,12 +38,6 @@ class ExportSource(ClusterClient):
             if is_rejected and self.query(_MODE, {"name": name})["data"] == DISABLED:
                 return None
             raise
-
-    def children(self, start: ExportStart) -> tuple[ExportedChild, ...]:
-        """Return the child databases of `start`, or the current ones if it has no such list."""
-        if start.children is not None:
-            return start.children
-        return msgspec.convert(self.query(_CHILDREN, {})["data"], tuple[ExportedChild, ...])
 
     def pages(self, snapshot: ExportSnapshot, collection: int) -> Iterator[bytes]:
         """Yield the documents of a collection as blocks of complete lines, in ID order."""

@@ -137,7 +137,7 @@ class _Writer:
         files = start.schema_files
         for name, text in zip(schema_paths(files), files.values(), strict=True):
             self._put(database, f"schema/{name}", text.encode())
-        for number, child in enumerate(source.children(start), 1):
+        for number, child in enumerate(start.children, 1):
             name = child.definition.name
             started = source.start_child(child) if self.with_children else None
             if started is None:

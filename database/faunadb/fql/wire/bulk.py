@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 import msgspec
 
 PATH = "/bulk/1"
-SHARE_HEADER = "x-fauna-background-share"  # see `node/overload/pacer.py`; 0.3.0 does not send it
+SHARE_HEADER = "x-fauna-background-share"  # see `node/overload/pacer.py`
 BATCH_SIZE_MAX = 16_000
 RUN_ENDED = "bulk_run_ended"  # The error code for a batch of a run that no longer exists.
 Step = Literal["begin", "batch", "end"]

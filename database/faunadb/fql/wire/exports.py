@@ -57,13 +57,13 @@ class ExportedChild(msgspec.Struct, frozen=True):
     """A child database. A start in it with `snapshot` has the time of its parent's export."""
 
     definition: DatabaseDefinition
-    snapshot: ExportSnapshot | None = None
+    snapshot: ExportSnapshot
 
 
 class ExportStart(msgspec.Struct, frozen=True):
     """The content of a snapshot. `collections` begins with those whose history ends first.
 
-    A member of version 0.3.0 reports neither `children` nor the `audience` of the access providers.
+    `audience` is that of the access providers.
     `mode` is the database's own, without those of its ancestors. Version 0.4.0 does not report it.
     """
 
@@ -71,8 +71,8 @@ class ExportStart(msgspec.Struct, frozen=True):
     schema_files: dict[str, str]
     collections: tuple[ExportedCollection, ...]
     typechecked: bool
-    children: tuple[ExportedChild, ...] | None = None
-    audience: str = ""
+    children: tuple[ExportedChild, ...]
+    audience: str
     mode: str | None = None
 
 

@@ -41,8 +41,7 @@ _NAMES = {error_type: name for name, error_type in _ERROR_TYPES.items()}
 class _Refusal(msgspec.Struct, frozen=True, array_like=True):
     name: str
     message: str
-    # The delay of a `TooManyWrongPasswords`. Without this field, version 0.3.0 still returns 429.
-    password_delay_s: float | None = None
+    password_delay_s: float | None = None  # the delay of a `TooManyWrongPasswords`
 
 
 def encode_refusal(error: FaunaError) -> bytes:

@@ -106,7 +106,8 @@ class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
     term: int
     time: SteadyTime
-    counts_passwords: bool = False  # The leader responds to a `PasswordQuestion`.
+    # Always sent as True. Otherwise a member of version 0.4.0 sends no `PasswordQuestion`.
+    counts_passwords: bool = False
 
 
 class CompactionTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):

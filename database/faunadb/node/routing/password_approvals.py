@@ -11,7 +11,7 @@ import msgspec
 from faunadb.errors import FaunaError, TooManyPending
 from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.node.routing.error_codec import encode_refusal, parse_refusal
-from faunadb.node.routing.messages import ClusterTime, PasswordQuestion, PasswordVerdict
+from faunadb.node.routing.messages import PasswordQuestion, PasswordVerdict
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.tenants.wrong_passwords import WrongPasswordBudgets
 from faunadb.ports import Clock, Random
@@ -44,7 +44,6 @@ class PasswordApprovals:
         self._random = random
         self.budgets = WrongPasswordBudgets()
         self._pending: dict[bytes, _Pending] = {}
-        self._unlimited_term = 0  # Its leader has version 0.3.0, and ignores the questions.
 
     def ask(self, attempt: PasswordAttempt, done: VerdictDone) -> None:
         """Call `done` once with the leader's verdict, immediately or later."""
@@ -75,11 +74,6 @@ class PasswordApprovals:
         if (pending := self._pending.pop(verdict.nonce, None)) is not None:
             pending.done(parse_refusal(verdict.error) if verdict.error else None)
 
-    def on_cluster_time(self, message: ClusterTime) -> None:
-        """Learn whether the leader of a term keeps budgets."""
-        if not message.counts_passwords:
-            self._unlimited_term = max(self._unlimited_term, message.term)
-
     def tick(self) -> None:
         """Repeat the open questions, and refuse those that have waited too long."""
         now_s = self._clock.monotonic_s()
@@ -95,8 +89,6 @@ class PasswordApprovals:
         attempt = self._pending[nonce].attempt
         if core.role is Role.LEADER:
             self._pending.pop(nonce).done(self._judge(attempt))
-        elif core.term == self._unlimited_term:
-            self._pending.pop(nonce).done(None)
         elif core.leader != NO_MEMBER:
             self._messenger.send(core.leader, PasswordQuestion(nonce, attempt))
 

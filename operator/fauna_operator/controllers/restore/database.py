@@ -27,7 +27,6 @@ from fauna_operator.controllers.restore.model import (
 )
 from fauna_operator.model import Blocked, Job, names
 from fauna_operator.model.actions import IssueClientCertificate
-from fauna_operator.model.api.cluster.versions import has_member_before
 from fauna_operator.model.api.consent import Loss
 from fauna_operator.model.api.restore import RestoredDatabase
 from fauna_operator.model.api.units import epoch, exact_iso, format_size
@@ -39,19 +38,12 @@ from fauna_operator.model.results.jobs import DatabaseRestoreResult, updated_war
 from fauna_operator.model.tenant_ownership import OWNER, namespace_of
 from fauna_operator.render.restores import LoadJobSpec, load_job
 
-FIRST_RELEASE = 0, 4  # with feature level 2; an older image does not have the Job's command
-
 
 def cluster_error(request: RestoreRequest, target: TargetCluster) -> str:
     """Return why a cluster cannot load a database, or ""."""
     cluster = f"FaunaCluster {request.cluster}"
     if target.status.get("role") == names.STANDBY:
         return f"{cluster} is a standby; restore the database into its primary"
-    if has_member_before(target.status, FIRST_RELEASE):
-        return (
-            f"restoring one database needs feature level 2; upgrade all members of {cluster} to "
-            "version 0.4.0 or later, and create another FaunaRestore"
-        )
     return ""
 
 

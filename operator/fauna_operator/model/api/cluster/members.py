@@ -354,7 +354,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     limit. If `passwordOffloadFailureRate` is 0, the leader hashes the passwords of all logins, and
     otherwise the member that receives a login does. `wrongPasswordsMax` is the number of wrong
     passwords after which a credential's password checks are refused. The credential regains one
-    each minute. Its default is 20, and 0 means no limit. It requires members of version 0.4."""
+    each minute. Its default is 20, and 0 means no limit."""
 
 
 class ReplaceOnDrain(msgspec.Struct, frozen=True):

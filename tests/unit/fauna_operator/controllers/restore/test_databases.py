@@ -157,14 +157,12 @@ def test_dry_run_publishes_nothing(found: Destination) -> None:
 
 
 MOVE = {"readOnlySince": SINCE}
-OLD_MEMBER = {"members": [{"name": "orders-1", "version": "0.3.0"}]}
 
 
 @pytest.mark.parametrize(
     ("found", "source", "status", "phase", "text"),
     [
         (FREE, {}, {"role": "Standby"}, "Failed", "is a standby"),
-        (FREE, {}, OLD_MEMBER, "Failed", "needs feature level 2"),
         (Destination("team"), {}, {}, "Failed", "has no database team; create it"),
         (Destination("namespace_a_b"), {}, {}, "Failed", "the namespace a-b to its spec.sharing"),
         (TAKEN, MOVE, {}, "Failed", "which a move never replaces"),

@@ -2,9 +2,7 @@
 
 import json
 import shutil
-from pathlib import Path
 
-import httpx
 import pytest
 
 from faunadb.cli.export.writer import ExportFailed
@@ -33,23 +31,9 @@ def tree(paths: list[str]) -> EngineStore:
     return store
 
 
-class EarlierMember(EngineHttp):
-    """Starts an export as version 0.3.0 does."""
-
-    def handle(self, request: httpx.Request) -> httpx.Response:
-        if request.url.path == "/query/1":
-            return ImportHarness(Path(), self.store).handle(request)
-        if not request.url.path.endswith("start"):
-            return super().handle(request)
-        start = super().handle(httpx.Request("POST", request.url, headers=request.headers)).json()
-        del start["children"], start["audience"]
-        return httpx.Response(200, json=start)
-
-
-@pytest.mark.parametrize(("member", "times"), [(EngineHttp, 1), (EarlierMember, len(PATHS))])
-def test_every_descendant_returns_with_its_settings(importer, folder, member, times):
+def test_every_descendant_returns_with_its_settings(importer, folder):
     source = tree(PATHS)
-    files = export(member(source), folder)
+    files = export(source, folder)
     archive = shutil.make_archive(str(folder), "zip", folder.parent, folder.name)
 
     assert "eu/schema would be created" in importer.run(archive, "--dry-run").stdout
@@ -61,7 +45,7 @@ def test_every_descendant_returns_with_its_settings(importer, folder, member, ti
         assert source.data(query, who) == importer.store.data(query, who)
     assert {path.replace(":", "/") for path in PATHS[1:]} == set(result["databases"])
     manifests = [json.loads(text) for name, text in files.items() if name.endswith(".json")]
-    assert times == len({each["snapshot_ts"] for each in manifests})
+    assert 1 == len({each["snapshot_ts"] for each in manifests})
     assert {2} == {each["format_version"] for each in manifests}
 
 

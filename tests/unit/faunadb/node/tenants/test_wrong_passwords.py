@@ -6,7 +6,6 @@ from collections import Counter
 from itertools import cycle, islice
 from typing import Any
 
-import msgspec
 import pytest
 
 from faunadb.api.endpoints.feeds import feed_query
@@ -15,14 +14,11 @@ from faunadb.errors import TooManyPending, TooManyWrongPasswords
 from faunadb.fql.auth.password_state import PasswordAttempt, digest_of
 from faunadb.fql.stdlib import schema
 from faunadb.node.requests import Caller
-from faunadb.node.routing.error_codec import encode_refusal
-from faunadb.node.routing.messages import ClusterTime
-from faunadb.node.routing.password_approvals import PasswordApprovals
 from faunadb.node.tenants import wrong_passwords
 from faunadb.node.tenants.wrong_passwords import ACCOUNTS_MAX, WrongPasswordBudgets
 from faunadb.node.workers.jobs import WorkerDied
 from support.node.cluster import query
-from support.node.helpers import SECONDS, request, statuses, value
+from support.node.helpers import request, statuses, value
 from support.node.logins import Site
 
 CHECK = "Credential(1)!.verify(%s)"
@@ -206,35 +202,6 @@ def test_other_accounts_and_a_new_password_work(site: Site) -> None:
 
     site.change("Credential(1)!.update({ password: 'sesame' })")
     assert 20 == guesses_left(site)
-
-
-def test_leader_of_version_0_3_has_no_limit_until_it_is_replaced(site: Site) -> None:
-    receive = PasswordApprovals.on_cluster_time
-
-    def receive_old_format(approvals: PasswordApprovals, message: ClusterTime) -> None:
-        receive(approvals, ClusterTime(message.term, message.time))
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(PasswordApprovals, "on_cluster_time", receive_old_format)
-        patch.setattr(PasswordApprovals, "on_question", lambda *_: None)
-        site.cluster.tick(2 * SECONDS)
-        before = [site.run(site.follower, query(CHECK % "'wrong'")) for _ in range(21)]
-    site.leader.member.transfer_leadership(site.cluster.others(site.leader)[1].id)
-    site.cluster.elect(after=site.leader)
-    after = [site.run(site.follower, query(CHECK % "'wrong'")) for _ in range(21)]
-
-    assert [200] * 21 == statuses(before)
-    assert [200] * 20 + [TooManyWrongPasswords] == statuses(after)
-
-
-def test_follower_of_version_0_3_reads_the_refusal_as_status_429() -> None:
-    class OldRefusal(msgspec.Struct, array_like=True):
-        name: str
-        message: str
-
-    encoded = encode_refusal(TooManyWrongPasswords("text", retry_after_s=5))
-
-    assert OldRefusal("pending", "text") == msgspec.msgpack.decode(encoded, type=OldRefusal)
 
 
 def attempt(account: int, *, matched: bool | None = False, tenant: int = 1) -> PasswordAttempt:
