@@ -691,11 +691,10 @@ spec:
                       keys that each member caches for event feeds and streams. Its default
                       is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
                       which the audit budgets of each top-level database refill. Its default
-                      is 256, and 0 means no limit. If `passwordOffloadFailureRate` is 0, the
-                      leader hashes the passwords of all logins, and otherwise the member that
-                      receives a login does. `wrongPasswordsMax` is the number of wrong passwords
-                      after which a credential's password checks are refused. The credential
-                      regains one each minute. Its default is 20, and 0 means no limit.
+                      is 256, and 0 means no limit. `wrongPasswordsMax` is the number of wrong
+                      passwords after which a credential's password checks are refused. The
+                      credential regains one each minute. Its default is 20, and 0 means no
+                      limit. `passwordOffloadFailureRate` is accepted, but has no effect.
                     type: object
                     additionalProperties:
                       type: integer
@@ -705,10 +704,10 @@ spec:
                     x-kubernetes-validations:
                     - rule: >-
                         self.all(key, key in ['queryCacheEntries', 'changeCacheKeys', 'auditKiBPerMinute',
-                        'passwordOffloadFailureRate', 'wrongPasswordsMax'])
+                        'wrongPasswordsMax', 'passwordOffloadFailureRate'])
                       message: >-
                         the keys of tuning must be queryCacheEntries or changeCacheKeys or auditKiBPerMinute
-                        or passwordOffloadFailureRate or wrongPasswordsMax
+                        or wrongPasswordsMax
                 default: {}
               services:
                 description: >-

@@ -300,15 +300,6 @@ JWKS_ALLOW_OPTION = click.option(
     "logins and its revocations each have the same rate. 0 means no limit.",
 )
 @click.option(
-    "--password-offload-failure-rate",
-    type=click.IntRange(min=0),
-    default=Tuning.password_offload_failure_rate,
-    show_default=True,
-    metavar="NUMBER",
-    help="With 0, the leader hashes the passwords of all logins. With any other value, the member "
-    "that receives a login hashes its password.",
-)
-@click.option(
     "--wrong-passwords-max",
     type=click.IntRange(min=0),
     default=Tuning.wrong_passwords_max,

@@ -362,7 +362,6 @@ def _core_config(settings: MemberSettings) -> CoreConfig:
 def _apply_settings(member: Member, settings: MemberSettings) -> None:
     member.leadership.is_background_paused = settings.tuning.pause_background_work
     member.leadership.audit_budget.kib_per_minute = settings.tuning.audit_kib_per_minute
-    member.password_offload.is_enabled = settings.tuning.password_offload_failure_rate > 0
     member.password_approvals.budgets.wrong_max = settings.tuning.wrong_passwords_max
     member.fencing.permit.standby_since_us = settings.standby_since_us
 

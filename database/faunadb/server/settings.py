@@ -74,7 +74,6 @@ class Tuning:
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False
     audit_kib_per_minute: int = KIB_PER_MINUTE
-    password_offload_failure_rate: int = 5  # 0 turns the offload off; other values are alike
     wrong_passwords_max: int = WRONG_PASSWORDS_DEFAULT  # 0 turns the limit off
 
 

@@ -34,7 +34,6 @@ class PasswordOffload:
         self._callers = callers
         self._workers = workers
         self._clock = clock
-        self.is_enabled = True
         self.totals = {"accepted": 0, "ignored": 0}
 
     def start(self, write: Call, forward: Callable[[Call], None]) -> bool:
@@ -64,8 +63,7 @@ class PasswordOffload:
 
     def _is_worthwhile(self, write: Call) -> bool:
         return (
-            self.is_enabled
-            and write.query.attempt == 1  # A retry may have a stored response.
+            write.query.attempt == 1  # A retry may have a stored response.
             and write.shape is not None
             and self._is_login(write)
             and self._clock.monotonic_s() >= write.shape.offload_from_s

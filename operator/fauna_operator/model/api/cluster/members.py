@@ -237,9 +237,10 @@ TUNING_FLAGS = {
     "queryCacheEntries": "--query-cache-entries",
     "changeCacheKeys": "--change-cache-keys",
     "auditKiBPerMinute": "--audit-kib-per-minute",
-    "passwordOffloadFailureRate": "--password-offload-failure-rate",
     "wrongPasswordsMax": "--wrong-passwords-max",
 }
+# Keys without an effect. They are accepted so that existing objects and manifests stay valid.
+IGNORED_TUNING_KEYS = ("passwordOffloadFailureRate",)
 
 
 class Server(msgspec.Struct, frozen=True, rename="camel"):
@@ -341,7 +342,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
         dict[str, Annotated[int, Range(min=0, max=100_000_000)]],
         Length(max=16),
         Rule(
-            f"self.all(key, key in {list(TUNING_FLAGS)})",
+            f"self.all(key, key in {[*TUNING_FLAGS, *IGNORED_TUNING_KEYS]})",
             f"the keys of tuning must be {' or '.join(TUNING_FLAGS)}",
         ),
         OPTIONAL,
@@ -351,10 +352,9 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     `changeCacheKeys` is the number of recently written keys that each member caches for event feeds
     and streams. Its default is 100000, which takes about 12 MB. `auditKiBPerMinute` is the rate at
     which the audit budgets of each top-level database refill. Its default is 256, and 0 means no
-    limit. If `passwordOffloadFailureRate` is 0, the leader hashes the passwords of all logins, and
-    otherwise the member that receives a login does. `wrongPasswordsMax` is the number of wrong
-    passwords after which a credential's password checks are refused. The credential regains one
-    each minute. Its default is 20, and 0 means no limit."""
+    limit. `wrongPasswordsMax` is the number of wrong passwords after which a credential's password
+    checks are refused. The credential regains one each minute. Its default is 20, and 0 means no
+    limit. `passwordOffloadFailureRate` is accepted, but has no effect."""
 
 
 class ReplaceOnDrain(msgspec.Struct, frozen=True):

@@ -158,6 +158,17 @@ def test_certificates_use_the_cluster_domain() -> None:
     assert not [host for host in hosts if host.endswith("cluster.local")]
 
 
+def test_removed_tuning_key_stays_valid_and_changes_no_pod() -> None:
+    key = "passwordOffloadFailureRate"
+    identity = ClusterIdentity("ab", 1, 1, 4, True)
+    crd = (ROOT / "crds/faunaclusters.yaml").read_text()
+
+    pod = member_pod(desired(server={"tuning": {key: 0}}), identity, 1)
+
+    assert container_spec(member_pod(desired(), identity, 1)) == container_spec(pod)
+    assert re.search(rf"self\.all\(key, key in \[[^]]*'{key}'", crd)
+
+
 def test_server_accepts_the_settings_of_the_manual() -> None:
     """Every example changes the spec, and `faunadb serve` parses the resulting arguments."""
     blocks = [load_yaml(text) for text in re.findall(r"(?s)```yaml(.*?)```", PAGES)]

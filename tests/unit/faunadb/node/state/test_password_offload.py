@@ -237,9 +237,8 @@ def test_cancelled_login_is_not_forwarded(site: Site) -> None:
     assert [] == site.hashes
 
 
-@pytest.mark.parametrize("reason", ["disabled", "no worker", "not a plain call"])
+@pytest.mark.parametrize("reason", ["no worker", "not a plain call"])
 def test_leader_hashes_what_a_follower_does_not(site: Site, reason: str) -> None:
-    site.follower.member.password_offload.is_enabled = reason != "disabled"
     site.follower.workers.has_started = reason != "no worker"
     text = "logIn('sesame') + ''" if reason == "not a plain call" else "logIn('sesame')"
 
