@@ -13,6 +13,7 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock
@@ -45,6 +46,10 @@ FQL_EXAMPLE = re.compile(r"(\S(?s:.*?))\s+(// (?:=>|error) .*(?:\n// .*)*)")
 
 # An option that this many commands of a program have is described only once.
 SHARED_OPTION_USES_MIN = 5
+# A metric is stable if a file in one of these places uses it, or if it has been promised before.
+METRIC_USERS = ("charts", "examples", "docs/how-to", "docs/runbooks", "docs/tutorials")
+STABLE_NAMES = ROOT / "tests/contracts/stable_names.txt"
+UNSTABLE = "**Unstable.** "
 
 Schema = dict[str, Any]
 OptionHelp = tuple[str, str]  # the names with the placeholder, and the description
@@ -237,17 +242,26 @@ def fql_functions() -> Iterator[str]:
             yield from entries
 
 
+@cache
+def used_metrics() -> frozenset[str]:
+    """Return the metrics that an alert, a dashboard or a guide names, among other such words."""
+    files = [path for folder in METRIC_USERS for path in (ROOT / folder).rglob("*.*")]
+    text = "\n".join(path.read_text(errors="ignore") for path in files if path.is_file())
+    series = re.findall(r"\bfauna(?:db)?_\w+", text)
+    histograms = [re.sub(r"_(bucket|sum|count)$", "", name) for name in series]
+    return frozenset(series + histograms)
+
+
 def _metric_table(scrape: bytes, labels: dict[str, tuple[str, ...]]) -> str:
-    rows = [
-        (
-            f"`{family.name}{'_total' if family.type == 'counter' else ''}`",
-            family.type,
-            ", ".join(labels.get(family.name, ())),
-            family.documentation,
-        )
-        for family in text_string_to_metric_families(scrape.decode())
-        if family.name.startswith("fauna") and not family.name.endswith("_created")
-    ]
+    promised = re.findall(r"^metric: (\w+)", STABLE_NAMES.read_text(), re.MULTILINE)
+    stable = used_metrics().union(promised)
+    rows = []
+    for family in text_string_to_metric_families(scrape.decode()):
+        if not family.name.startswith("fauna") or family.name.endswith("_created"):
+            continue
+        name = f"{family.name}_total" if family.type == "counter" else family.name
+        description = family.documentation if name in stable else UNSTABLE + family.documentation
+        rows.append((f"`{name}`", family.type, ", ".join(labels.get(family.name, ())), description))
     return _table(("Metric", "Type", "Labels", "Description"), sorted(rows))
 
 

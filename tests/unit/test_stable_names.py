@@ -32,29 +32,20 @@ from faunadb.node.admin import models
 from faunadb.server.metrics import COPY_GAUGES
 from faunadb.server.process import exit_codes
 from generate_crds import RESOURCES, root_schema
+from generate_references import UNSTABLE
 from support.command_lines import PROGRAMS
 
 ROOT = Path(__file__).parents[2]
 RECORD = ROOT / "tests/contracts/stable_names.txt"
+METRICS_PAGE = ROOT / "docs/reference/metrics.md"
 DATABASE, PLUGIN = ROOT / "database/faunadb", ROOT / "operator/fauna_plugin"
-ADMIN_BODIES = {
-    "GET /cluster": models.ClusterReport,
+# Of the admin API, only these routes and its error codes are stable. The upgrade tests and
+# `tests/contracts/admin_requests.json` cover what the next minor version needs.
+STABLE_ADMIN_ROUTES = ("/livez", "/metrics", "/readyz")
+CLIENT_BODIES = {
     "GET /cluster/1": models.ClientCluster,
     "GET /cluster/1/status": models.ClusterStatus,
-    "GET /compaction": models.CompactionReport,
-    "GET /read-point": models.ReadPointReport,
     "POST /activity/1 response": Activity,
-    "POST /cluster/demote": models.RoleRequest,
-    "POST /cluster/demote response": models.RoleReport,
-    "POST /cluster/fencing": models.FencingRequest,
-    "POST /cluster/init": models.InitRequest,
-    "POST /cluster/init response": models.InitReport,
-    "POST /cluster/membership": models.MembershipRequest,
-    "POST /cluster/open": models.OpenRequest,
-    "POST /cluster/promote": models.PromoteRequest,
-    "POST /cluster/role": models.SettleRequest,
-    "POST /cluster/transfer": models.TransferLeaderRequest,
-    "POST /root-secrets": models.RootSecretSet,
 }
 # The modules in which every dictionary is JSON output, and the functions that return a part of it.
 OUTPUT_MODULES = ("catalog_output.py", "inspect_data.py", "tallies.py")
@@ -79,9 +70,12 @@ def sources(folder: Path) -> dict[Path, str]:
 
 def documented_metrics() -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the type and the labels of each metric."""
-    page = (ROOT / "docs/reference/metrics.md").read_text()
-    rows = re.findall(r"^\| `(\w+)` \| (\w+) \|(.*?)\|", page, re.MULTILINE)
+    rows = re.findall(r"^\| `(\w+)` \| (\w+) \|(.*?)\|", METRICS_PAGE.read_text(), re.MULTILINE)
     return {name: (kind, tuple(re.findall(r"\w+", labels))) for name, kind, labels in rows}
+
+
+def unstable_metrics() -> set[str]:
+    return {row.split("`")[1] for row in METRICS_PAGE.read_text().splitlines() if UNSTABLE in row}
 
 
 def type_paths(kind: msgspec.inspect.Type, path: str = "") -> Iterator[str]:
@@ -127,14 +121,13 @@ def output_fields(path: Path, source: str) -> Iterator[str]:
 
 def api_names() -> Iterator[str]:
     database = sources(DATABASE)
-    for method, route in re.findall(
-        r'add_(get|post)\("(.*?)"', database[DATABASE / "api/admin.py"]
-    ):
-        yield f"admin route: {method.upper()} {route}"
+    for route in re.findall(r'add_get\("(.*?)"', database[DATABASE / "api/admin.py"]):
+        if route in STABLE_ADMIN_ROUTES:
+            yield f"admin route: GET {route}"
     yield from (f"admin error: {code} {status}" for code, status in ADMIN_ERRORS.items())
-    for route, body in ADMIN_BODIES.items():
+    for route, body in CLIENT_BODIES.items():
         paths = type_paths(msgspec.inspect.type_info(body))
-        yield from (f"admin field: {route} {path}" for path in paths)
+        yield from (f"client field: {route} {path}" for path in paths)
     endpoints = (
         database[DATABASE / "api/routes.py"] + database[DATABASE / "api/endpoints/exports.py"]
     )
@@ -181,9 +174,11 @@ def kubernetes_names() -> Iterator[str]:
 
 @cache
 def current_names() -> frozenset[str]:
+    unstable = unstable_metrics()
     metrics = (
         f"metric: {name} {kind} {label}".rstrip()
         for name, (kind, labels) in documented_metrics().items()
+        if name not in unstable
         for label in ("", *labels)
     )
     return frozenset([*metrics, *api_names(), *command_names(), *kubernetes_names()])
@@ -206,6 +201,16 @@ def test_no_stable_name_is_removed() -> None:
 def test_every_name_is_recorded() -> None:
     """A name becomes stable with its first release, which must pass `make qualify`."""
     assert [] == sorted(current_names() - recorded_names())
+
+
+def test_metrics_of_alerts_and_dashboards_are_stable() -> None:
+    chart = ROOT / "charts/fauna-operator"
+    files = [chart / "files/alerts.yaml", *chart.glob("dashboards/*.json")]
+    text = "".join(path.read_text() for path in files)
+    unstable = unstable_metrics()
+
+    assert unstable
+    assert set() == {name for name in unstable if re.search(rf"{name}(_bucket)?\b", text)}
 
 
 # The record takes the metrics from their reference page, so that page must match the code.
