@@ -225,8 +225,6 @@ nav:
       - reference/import-formats.md
       - reference/import-api.md
       - reference/live-api.md
-      - reference/admin-api.md
-      - reference/storage-formats.md
       - reference/glossary.md
   - Explanation:
       - explanation/architecture.md

@@ -188,7 +188,7 @@ def test_computed_code_is_refused() -> None:
 
 
 def test_admin_api_page_lists_every_code_with_its_status() -> None:
-    page = (ROOT / "docs/reference/admin-api.md").read_text()
+    page = (ROOT / "docs/internals/admin-api.md").read_text()
     rows = re.findall(r"^\| (\d{3}) \| `(\w+)` \|", page, re.MULTILINE)
 
     assert admin._STATUS == {code: int(status) for status, code in rows}

@@ -1,4 +1,4 @@
-"""The HTTP server of the admin API, protected by mutual TLS (see `docs/reference/admin-api.md`).
+"""The HTTP server of the admin API, protected by mutual TLS (see `docs/internals/admin-api.md`).
 
 `/livez`, `/readyz` and `/metrics` need no client certificate, because the kubelet and Prometheus
 have none. Every other path requires a certificate of this cluster.

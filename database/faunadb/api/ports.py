@@ -1,7 +1,7 @@
 """The interfaces through which the HTTP servers call the member.
 
     Database         client queries, streams and pings (port 8443)
-    Administration   the admin API (port 8444, see `docs/reference/admin-api.md`)
+    Administration   the admin API (port 8444, see `docs/internals/admin-api.md`)
 
 They are structural protocols, so the `node` package never imports `api`. The request and response
 types are in `node.query` and `node.admin.models`.

@@ -1,4 +1,4 @@
-"""The object names and encoding of the log archive (see docs/reference/storage-formats.md).
+"""The object names and encoding of the log archive (see docs/internals/storage-formats.md).
 
     {clusterID}/log/{incarnation:010d}-{salt}/
         {first:020d}-{last:020d}-{sha256}.zst    a segment of consecutive committed entries

@@ -1,6 +1,6 @@
 """The backup manifest and the layout of a backup in the object store.
 
-See also `docs/reference/storage-formats.md`.
+See also `docs/internals/storage-formats.md`.
 
     {clusterID}/{backupID}/data-00001-{run}.zst …   parts, each an independent zstd frame
     {clusterID}/{backupID}/manifest.json            written last; completes the backup

@@ -1,6 +1,6 @@
 """The commands that administer a cluster, such as `faunadb status` and `faunadb member`.
 
-They call the endpoints of `docs/reference/admin-api.md` over mutual TLS and print the JSON
+They call the endpoints of `docs/internals/admin-api.md` over mutual TLS and print the JSON
 response. A request that needs the leader can be sent to any member. `call` follows a
 `not_leader` response to the leader's `sibling_address`.
 """

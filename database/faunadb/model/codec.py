@@ -15,7 +15,7 @@ read the tag from the third byte, which limits a payload to 14 fields and its ta
 Note: a new kind of payload needs a new struct in `Payload` and a higher `FEATURE_LEVEL`. A leader
 may write it only once the cluster's feature level is that high, because older members cannot decode
 it. A new field goes at the end and keeps its default until then, because older members ignore it.
-See "How formats grow" in `docs/reference/storage-formats.md`.
+See "How formats grow" in `docs/internals/storage-formats.md`.
 
 The numbered safety rules are in `docs/internals/safety.md`.
 """

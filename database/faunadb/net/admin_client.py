@@ -1,4 +1,4 @@
-"""A mutual-TLS client for the admin API of members (`docs/reference/admin-api.md`).
+"""A mutual-TLS client for the admin API of members (`docs/internals/admin-api.md`).
 
 The commands and the backup code share it. Timeouts, retries and the choice of a member are up to
 the caller.

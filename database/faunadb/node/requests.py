@@ -10,7 +10,7 @@ instead of a deadline (safety rule 6 in `docs/internals/safety.md`).
 
 Note: `Query` and its parts are sent between members as arrays, and a kind begins with its tag. Add
 a field only at the end and with a default, and never change or reuse a tag. See "Forwarded
-requests" in `docs/reference/storage-formats.md`.
+requests" in `docs/internals/storage-formats.md`.
 """
 
 from collections.abc import Callable

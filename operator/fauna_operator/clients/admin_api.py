@@ -1,4 +1,4 @@
-"""The client for the members' admin API (docs/reference/admin-api.md), over mutual TLS.
+"""The client for the members' admin API (docs/internals/admin-api.md), over mutual TLS.
 
 A member is addressed by its pod IP and verified against its DNS name. Each call has its own
 timeout, so members can be queried in parallel.

@@ -1,6 +1,6 @@
 """What this version does with the additions of a later one.
 
-See "How formats grow" in `docs/reference/storage-formats.md`. An added field is ignored, and an
+See "How formats grow" in `docs/internals/storage-formats.md`. An added field is ignored, and an
 added kind is refused or ignored, but neither counts as damage.
 """
 

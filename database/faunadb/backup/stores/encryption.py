@@ -1,4 +1,4 @@
-"""Encryption keys and the format of an encrypted object (see docs/reference/storage-formats.md).
+"""Encryption keys and the format of an encrypted object (see docs/internals/storage-formats.md).
 
     "FaunaEN1", key ID (8 bytes), summary length u32, summary, ciphertext
 

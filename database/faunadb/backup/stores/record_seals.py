@@ -2,7 +2,7 @@
 
 Sites get a new key at different times, and no site knows the keys of another. A writer therefore
 adds a *seal* for each of its keys to the object's summary, and a reader needs any one of them. See
-"Fencing record" in `docs/reference/storage-formats.md`.
+"Fencing record" in `docs/internals/storage-formats.md`.
 
 Invariant: writing the same text again keeps the seals of other keys, so it locks no reader out.
 """

@@ -1,6 +1,6 @@
 """Request and response bodies of the admin API.
 
-The field names are the JSON keys documented in `docs/reference/admin-api.md`. `MemberAdmin` creates
+The field names are the JSON keys documented in `docs/internals/admin-api.md`. `MemberAdmin` creates
 these values and `api/admin.py` encodes them, so neither depends on the other. 16-byte IDs are
 written as 32 lowercase hex digits.
 
@@ -573,7 +573,7 @@ AdminErrorCode = Literal[
 
 
 class AdminError(Exception):
-    """A failed admin request. The codes are documented in `docs/reference/admin-api.md`."""
+    """A failed admin request. The codes are documented in `docs/internals/admin-api.md`."""
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
 """The admin operations of a member: status, bootstrap, membership and leadership transfer.
 
-The HTTP interface is documented in `docs/reference/admin-api.md`. Status reports show only the
+The HTTP interface is documented in `docs/internals/admin-api.md`. Status reports show only the
 committed configuration, read after a ReadIndex round (safety rule 24 in
 `docs/internals/safety.md`). The Raft core performs the compare-and-set of a membership change, and
 this module translates its result.

@@ -1,4 +1,4 @@
-"""The bodies of the requests to a member's admin API (`docs/reference/admin-api.md`).
+"""The bodies of the requests to a member's admin API (`docs/internals/admin-api.md`).
 
 `faunadb` has types of its own. Both are tested against `tests/contracts/admin_requests.json`.
 """

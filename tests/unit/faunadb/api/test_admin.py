@@ -1,4 +1,4 @@
-"""Tests of the admin API server, including the examples in `docs/reference/admin-api.md`."""
+"""Tests of the admin API server, including the examples in `docs/internals/admin-api.md`."""
 
 import asyncio
 import datetime as dt
@@ -49,7 +49,7 @@ from faunadb.raft.entries import ENTRY_BYTES_MAX
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
-PAGE = (Path(__file__).parents[4] / "docs/reference/admin-api.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/internals/admin-api.md").read_text()
 EXAMPLES: dict[str, Any] = {
     name: json.loads(body)
     for name, body in re.findall(r"<!-- example: (.*?) -->\n```json\n(.*?)```", PAGE, re.DOTALL)

@@ -37,7 +37,7 @@ from faunadb.raft.records import encode_records
 pytestmark = pytest.mark.anyio
 CLUSTER, SALT = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", "5a" * 16
 SERVICE = "members.invalid"
-PAGE = (Path(__file__).parents[4] / "docs/reference/admin-api.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/internals/admin-api.md").read_text()
 REPORT: dict[str, Any] = json.loads(
     re.findall(r"<!-- example: cluster leader -->\n```json\n(.*?)```", PAGE, re.DOTALL)[0]
 )
