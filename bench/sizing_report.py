@@ -21,7 +21,7 @@ from faunadb.disk.space import MIB, data_limit_bytes
 
 RESULTS = Path(__file__).parent / "results"
 GUIDE = results.ROOT / "docs" / "how-to" / "size-volumes.md"
-CPU_GUIDE = GUIDE.with_name("size-cpu.md")
+SCALING_PAGE = GUIDE.parents[1] / "internals" / "scaling.md"
 OPERATOR_GUIDE = GUIDE.with_name("size-operator.md")
 DESIGN = results.ROOT / "docs" / "internals" / "storage-design.md"
 VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
@@ -57,7 +57,7 @@ def pages() -> dict[Path, str]:
             list(_load(large)),
             list(_verification(sizing)),
         ],
-        CPU_GUIDE: [
+        SCALING_PAGE: [
             *map(list, scaling_report.tables(scaling_report.read())),
             list(_clusters(_read("two-clusters.json")["runs"])),
         ],
