@@ -53,6 +53,7 @@ UNSTABLE = "**Unstable.** "
 
 Schema = dict[str, Any]
 OptionHelp = tuple[str, str]  # the names with the placeholder, and the description
+Described = dict[str, list[OptionHelp]]  # options, by the heading under which they are described
 
 
 def _cell(text: str) -> str:
@@ -161,39 +162,66 @@ def _shared_options(contexts: list[click.Context]) -> list[OptionHelp]:
     return sorted(shared.items(), key=lambda record: record[0].partition("--")[2])
 
 
-def _command_section(context: click.Context, shared: list[OptionHelp]) -> Iterator[str]:
-    """Yield the help of a command, in which its shared options are only named."""
-    omitted = {each: record for each, record in _option_help(context).items() if record in shared}
+def _anchor(heading: str) -> str:
+    return "#" + heading.lower().replace(" ", "-")
+
+
+def _command_section(context: click.Context, described: Described) -> Iterator[str]:
+    """Yield the help of a command, in which the `described` options are only named."""
+    remaining = _option_help(context)
+    references = []
+    for heading, records in described.items():
+        omitted = [each for each, record in remaining.items() if record in records]
+        names = [f"`{remaining.pop(each)[0]}`{' (required)' * each.required}" for each in omitted]
+        if names:
+            title = "Shared options" if heading.startswith("Shared") else f"As in `{heading}`"
+            references.append(f"[{title}]({_anchor(heading)}): {', '.join(names)}")
     command = copy.copy(context.command)
-    command.params = [each for each in command.params if each not in omitted]
+    command.params = [
+        each for each in command.params if each in remaining or isinstance(each, click.Argument)
+    ]
     command.add_help_option = False
     yield f"{'###' if context.parent else '##'} {context.command_path}"
     yield f"```text\n{command.get_help(context)}\n```"
-    if omitted:
-        anchor = "shared-options-of-" + context.find_root().command_path.replace(" ", "-")
-        names = [f"`{omitted[each][0]}`{' (required)' * each.required}" for each in omitted]
-        yield f"[Shared options](#{anchor}): {', '.join(names)}"
+    yield from references
+
+
+def _program(name: str, command: click.Command) -> list[click.Context]:
+    settings = {**command.context_settings, "terminal_width": 88}
+    return list(_contexts(click.Context(command, info_name=name, **settings)))
+
+
+def _program_sections(
+    contexts: list[click.Context], originals: list[click.Context]
+) -> Iterator[str]:
+    """Yield a program's commands. Each refers to its namesake in `originals` for equal options."""
+    root, *others = contexts
+    shared = _shared_options(contexts)
+    heading = f"Shared options of {root.command_path}"
+    yield from _command_section(root, {heading: shared})
+    if shared:
+        yield f"### {heading}"
+        formatter = root.make_formatter()
+        formatter.write_dl(shared)
+        yield f"```text\n{formatter.getvalue()}```"
+    namesakes = {_subcommand(each): each for each in originals}
+    for context in others:
+        described = {heading: shared}
+        if namesake := namesakes.get(_subcommand(context)):
+            described[namesake.command_path] = list(_option_help(namesake).values())
+        yield from _command_section(context, described)
+
+
+def _subcommand(context: click.Context) -> str:
+    return context.command_path.removeprefix(context.find_root().command_path)
 
 
 def cli() -> Iterator[str]:
     """Yield the `--help` text of every command, and each program's shared options."""
-    programs = {
-        "kubectl fauna": plugin_commands,
-        "faunadb": faunadb_commands,
-        "fauna-operator": operator_commands,
-    }
-    for name, command in programs.items():
-        settings = {**command.context_settings, "terminal_width": 88}
-        root, *others = _contexts(click.Context(command, info_name=name, **settings))
-        shared = _shared_options([root, *others])
-        yield from _command_section(root, shared)
-        if shared:
-            yield f"### Shared options of {name}"
-            formatter = root.make_formatter()
-            formatter.write_dl(shared)
-            yield f"```text\n{formatter.getvalue()}```"
-        for context in others:
-            yield from _command_section(context, shared)
+    faunadb_contexts = _program("faunadb", faunadb_commands)
+    yield from _program_sections(_program("kubectl fauna", plugin_commands), faunadb_contexts)
+    yield from _program_sections(faunadb_contexts, [])
+    yield from _program_sections(_program("fauna-operator", operator_commands), [])
 
 
 def fql_examples(owner: str, name: str) -> list[tuple[str, str]]:
