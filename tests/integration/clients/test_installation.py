@@ -1,6 +1,7 @@
 """The wheel, installed and used by an ordinary user on conda-forge's newest supported Python."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from devcluster.run_uv import DEFAULTS, pip_settings, uv_variables
 from support.process.cluster import ROOT
 from support.process.dev_server import free_listen_address
 from support.process.interpreters import INSTALL_S_MAX, LIKE_MACOS
@@ -82,6 +84,23 @@ def test_every_command_works_or_names_what_is_missing(home: Path) -> None:
 
     assert "[operator]" in run(home, "fauna-operator --help", status=1)
     assert "absent" in run(home, "KUBECTL=absent kubectl-fauna status orders", status=1)
+
+
+def test_isolated_tool_works_beside_another_package_named_faunadb(home: Path) -> None:
+    page = (ROOT / "docs/how-to/install-release.md").read_text()
+    [install] = re.findall(r"^uv tool install .*", page, re.MULTILINE)
+    shutil.copy(Path(sys.executable).with_name("uv"), home / "venv/bin")
+    run(home, "python/bin/python -m venv --without-pip application")
+    [packages] = home.glob("application/lib/python3.14/site-packages")
+    (packages / "faunadb.py").write_text("raise SystemExit('the driver was imported')")
+
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in (DEFAULTS | uv_variables(pip_settings())).items():
+            patch.setenv(name, value)
+        run(home, f". application/bin/activate; {install}")
+
+    run(home, ". application/bin/activate; .local/bin/faunadb --version")
+    run(home, ". application/bin/activate; .local/bin/kubectl-fauna --version")
 
 
 def test_every_module_of_the_commands_can_be_imported(home: Path) -> None:
