@@ -47,8 +47,7 @@ from typing import Any, NamedTuple
 import msgspec
 from bench import calibrate
 from bench.compare import results
-from bench.growth import CREATE_COLLECTION, state_bytes
-from bench.load import TEXT
+from bench.load import CREATE_COLLECTION, TEXT
 from bench.preload import preload
 from bench.steady_writes import SteadyWrites, Template
 
@@ -495,6 +494,10 @@ def query_succeeds(member: MemberProcess, text: str) -> bool:
         return member.query(text).status == 200
     except CONNECTION_ERRORS:
         return False
+
+
+def state_bytes(member: MemberProcess) -> int:
+    return max(path.stat().st_size for path in member.data_dir.glob("state-*/data.mdb"))
 
 
 if __name__ == "__main__":

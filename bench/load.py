@@ -17,6 +17,7 @@ import uvloop
 
 SECRET = "test-root-secret-4kP9zQ7m"
 TEXT = "x" * 100  # the payload of each document
+CREATE_COLLECTION = 'Collection.create({name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}})'
 WARMUP_S = 1.0
 LENGTH = re.compile(rb"\r\ncontent-length: (\d+)", re.IGNORECASE)
 HEAD_END = b"\r\n\r\n"

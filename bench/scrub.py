@@ -11,8 +11,7 @@ import argparse
 import time
 from pathlib import Path
 
-from bench.growth import CREATE_COLLECTION
-from bench.load import TEXT
+from bench.load import CREATE_COLLECTION, TEXT
 from bench.preload import preload
 from bench.sizing import RESULT, save
 
