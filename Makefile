@@ -2,10 +2,14 @@
 SHELL := /bin/bash
 # Prints the first of the given interpreters for which all dependencies have wheels.
 suitable = $(shell for each in $(1); do "$$each" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && echo "$$each" && break; done)
-PYTHONS := $(or $(PYTHON),/usr/bin/python3 python3 python3.11 python3.12 python3.13 python3.14 python)
+# The folder into which `make python` installs a Python.
+OWN_PYTHON := $(or $(FAUNA_TOOLS),$(HOME)/.cache/fauna-tools)/own-python
+PYTHONS := $(or $(PYTHON),/usr/bin/python3 python3 python3.11 python3.12 python3.13 python3.14 python $(wildcard $(OWN_PYTHON)/cpython-*/bin/python3))
 override PYTHON := $(call suitable,$(PYTHONS))
 ifeq ($(PYTHON),)
-$(error Python 3.11 to 3.14 is required (tried $(PYTHONS)). Put one on the PATH, or pass PYTHON=/path/to/python3)
+ifneq ($(MAKECMDGOALS),python)
+$(error Python 3.11 to 3.14 is required (tried $(PYTHONS)). Run `make python` to install one for this project, or pass PYTHON=/path/to/python3)
+endif
 endif
 VENV := .venv
 BIN := $(VENV)/bin
@@ -21,7 +25,7 @@ export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
 .PHONY: help images venv venv-support requirements \
-	demo run down test-fast test \
+	demo run down test-fast test python \
 	dev check test-full stages docs references costs lock tools \
 	sim mutation coverage fuzz fuzz-guided soak endurance bench \
 	corpus qualify release typescript-client
@@ -46,6 +50,11 @@ test-fast: venv-support ## lint, types and the quick unit tests; needs only Pyth
 
 test: venv-support ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
 	@$(PYTHON) tools/run_tests.py test
+
+python: ## install Python 3.14 into the tool cache, if yours is too new or too old
+	@python3 -m venv --clear $(OWN_PYTHON)/installer
+	@$(OWN_PYTHON)/installer/bin/pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r requirements/uv.txt
+	@UV_SYSTEM_CERTS=1 $(OWN_PYTHON)/installer/bin/uv python install --no-bin --install-dir $(OWN_PYTHON) 3.14
 
 ##@ Develop
 

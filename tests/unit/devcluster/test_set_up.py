@@ -1,5 +1,6 @@
 """The choice of Python in the Makefile, and the settings that uv takes from pip."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -40,10 +41,10 @@ def fake_python(path: Path, minor: int) -> Path:
     return path
 
 
-def plan_of_make_dev(*variables: str) -> str:
-    """Return the commands that `make dev` would run, or its error."""
+def plan_of_make(*arguments: str) -> str:
+    """Return the commands that `make` would run, or its error."""
     done = subprocess.run(
-        [shutil.which("make") or "make", "--dry-run", "dev", *variables],
+        [shutil.which("make") or "make", "--dry-run", *arguments],
         cwd=REPOSITORY,
         env={"PATH": "/usr/bin:/bin"},
         capture_output=True,
@@ -56,7 +57,7 @@ def plan_of_make_dev(*variables: str) -> str:
 def test_first_supported_python_is_chosen(tmp_path: Path) -> None:
     old, new, good = (fake_python(tmp_path / f"python3.{n}", n) for n in (10, 15, 14))
 
-    plan = plan_of_make_dev(f"PYTHONS=absent {old} {new} {good}", f"VENV={tmp_path}")
+    plan = plan_of_make("dev", f"PYTHONS=absent {old} {new} {good}", f"VENV={tmp_path}")
 
     assert f"{good} -m venv" in plan
 
@@ -64,7 +65,27 @@ def test_first_supported_python_is_chosen(tmp_path: Path) -> None:
 def test_unsupported_python_is_reported(tmp_path: Path) -> None:
     old = fake_python(tmp_path / "python", 9)
 
-    assert f"3.11 to 3.14 is required (tried {old})" in plan_of_make_dev(f"PYTHON={old}")
+    assert f"3.11 to 3.14 is required (tried {old})" in plan_of_make("dev", f"PYTHON={old}")
+
+
+@pytest.mark.parametrize("goal", ["demo", "run", "test"])
+def test_user_of_python_3_15_is_given_a_command_that_accepts_it(tmp_path: Path, goal: str) -> None:
+    only_new = f"PYTHON={fake_python(tmp_path / 'python', 15)}"
+
+    assert "Run `make python`" in plan_of_make(goal, only_new)
+    assert "uv python install" in plan_of_make("python", only_new)
+
+
+def test_python_of_make_python_is_found_without_a_change_to_the_path(tmp_path: Path) -> None:
+    cache = f"FAUNA_TOOLS={tmp_path}"
+    [folder] = re.findall(r"--install-dir (\S+)", plan_of_make("python", cache))
+    installed = Path(folder, "cpython-3.14.0-linux-x86_64-gnu/bin/python3")
+    installed.parent.mkdir(parents=True)
+    installed.touch()
+
+    error = plan_of_make("dev", cache, "suitable=")  # It rejects every Python, and lists them.
+
+    assert f" {installed})" in error
 
 
 @pytest.mark.parametrize(("minor", "is_replaced"), [(10, True), (12, False)])
@@ -76,7 +97,7 @@ def test_only_an_unsupported_virtual_environment_is_replaced(
     for name in ("bin/pip", "bin/uv", ".installed"):
         (tmp_path / name).touch()
 
-    plan = plan_of_make_dev(f"PYTHON={sys.executable}", f"VENV={tmp_path}")
+    plan = plan_of_make("dev", f"PYTHON={sys.executable}", f"VENV={tmp_path}")
 
     assert is_replaced == ("venv --clear" in plan)
     assert is_replaced == ("-r requirements/dev.txt" in plan)
