@@ -197,7 +197,6 @@ def test_every_step_survives_the_loss_of_the_operator_the_leader_and_the_store(
         write(west, "T.create({n: 2}).n")
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_standby_is_reseeded_after_a_gap_and_undoes_a_mistake_with_a_delay(
     kubernetes: Cluster, namespace: str, tmp_path: Path
@@ -253,7 +252,6 @@ def test_standby_is_reseeded_after_a_gap_and_undoes_a_mistake_with_a_delay(
         await_numbers(west, [1, 2, 3, 4, 6])
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_roles_change_only_with_consent(
     kubernetes: Cluster, namespace: str, tmp_path: Path

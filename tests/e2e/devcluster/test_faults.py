@@ -16,7 +16,7 @@ from kind_test_helpers.faults import Faults
 from support.e2e.markers import local_provider_only
 
 # The faults affect whole nodes and the API server.
-pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.on_demand, pytest.mark.alone]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 PORT = 7500
 HANG_SECONDS = 120.0

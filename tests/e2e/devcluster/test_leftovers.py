@@ -45,17 +45,7 @@ def test_down_restores_the_state_of_the_machine(folder: Path) -> None:
     assert_same(before)
 
 
-@pytest.mark.parametrize(
-    "seconds",
-    [
-        3.0,
-        *(
-            pytest.param(each, marks=[pytest.mark.extended, pytest.mark.on_demand])
-            for each in (0.3, 1.5, 5.0)
-        ),
-    ],
-)
-def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None:
+def test_down_cleans_up_after_up_is_killed(folder: Path) -> None:
     before = traces()
 
     starting = subprocess.Popen(
@@ -63,7 +53,7 @@ def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None
         env={**os.environ, "PYTHONPATH": str(PACKAGE.parent)},
         stderr=subprocess.DEVNULL,
     )
-    time.sleep(seconds)
+    time.sleep(3)
     starting.kill()
     starting.wait()
     local.down(folder)
@@ -71,7 +61,6 @@ def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None
     assert_same(before)
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
     """An orphaned command would write into the folder that is being removed, or hang."""
@@ -96,7 +85,6 @@ def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
     assert_same(before)
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_down_removes_a_frozen_node(folder: Path) -> None:
     before = traces()
@@ -108,7 +96,6 @@ def test_down_removes_a_frozen_node(folder: Path) -> None:
     assert_same(before)
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_down_is_idempotent(folder: Path) -> None:
     before = traces()
@@ -120,7 +107,6 @@ def test_down_is_idempotent(folder: Path) -> None:
     assert_same(before)
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_up_reuses_a_running_cluster_and_replaces_a_broken_one(folder: Path) -> None:
     first = local.up(folder, 1)

@@ -209,7 +209,7 @@ def test_stream_survives_a_large_transaction_and_resumes_within_it(
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("count", [pytest.param(5_000, marks=pytest.mark.on_demand), 50_000])
+@pytest.mark.parametrize("count", [5_000, 50_000])
 @pytest.mark.parametrize("is_limited", [False, True])
 def test_stream_delivers_a_large_update_once_although_its_member_is_killed(
     count: int, is_limited: bool

@@ -8,7 +8,7 @@ import pytest
 
 from support.process.cluster import DIE_WITH_PARENT, ROOT
 
-pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.on_demand]
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 TINY = ("--seconds=0.2", "--documents=200", "--large-documents=6400", "--catch-up-mib=8")
 
 

@@ -120,8 +120,8 @@ def test_polling_consumers_over_dead_documents() -> None:
         assert list(range(300)) == sorted(n for jobs in taken for n in jobs)
 
 
-@pytest.mark.parametrize("count", [300_000, pytest.param(2_000_000, marks=pytest.mark.on_demand)])
-def test_bulk_load(count: int) -> None:
+def test_bulk_load() -> None:
+    count = 300_000
     batch = 5000
     with cluster(3) as members, stable_leader(members) as leader:
         run(leader, 'Collection.create({name: "Row", indexes: {byK: {terms: [{field: "k"}]}}})')

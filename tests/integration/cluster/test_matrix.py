@@ -150,7 +150,7 @@ FAULTS: dict[str, Fault] = {
 }
 
 
-@pytest.mark.parametrize("count", [3, pytest.param(5, marks=pytest.mark.on_demand)])
+@pytest.mark.parametrize("count", [3, 5])
 def test_history_is_linearizable_under_every_fault(count: int, tmp_path: Path) -> None:
     """The majority also keeps accepting writes during each fault."""
     rng = Random(SEED * 10 + count)

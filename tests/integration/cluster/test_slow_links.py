@@ -118,10 +118,9 @@ def test_large_write_through_a_follower_causes_no_election() -> None:
 
 @pytest.mark.extended
 @pytest.mark.alone
-@pytest.mark.parametrize("count", [3, pytest.param(5, marks=pytest.mark.on_demand)])
 @pytest.mark.parametrize("link", LINKS)
-def test_largest_write_through_any_member_causes_no_election(link: str, count: int) -> None:
-    with members_on_network(count) as (members, net):
+def test_largest_write_through_any_member_causes_no_election(link: str) -> None:
+    with members_on_network(3) as (members, net):
         create_collection(members)
         limit(net, LINKS[link])
         for run in (

@@ -82,7 +82,7 @@ def test_cluster_serves_queries_when_every_sync_exceeds_the_election_timeout(
 
 @pytest.mark.extended
 @pytest.mark.alone
-@pytest.mark.parametrize("sync_s", [0.6, pytest.param(2.0, marks=pytest.mark.on_demand)])
+@pytest.mark.parametrize("sync_s", [0.6, 2.0])
 @pytest.mark.parametrize("is_slow", ["100", "010", "110", "011", "111"])
 def test_cluster_is_stable_and_survives_its_leader_with_slow_disks(
     disks: dict[int, BadDisk], is_slow: str, sync_s: float

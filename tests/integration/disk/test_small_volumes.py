@@ -118,7 +118,7 @@ def wait_for_writes(members: Cluster, limit_s: float = TIMEOUT_S) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("voters", [pytest.param(1, marks=pytest.mark.on_demand), 3])
+@pytest.mark.parametrize("voters", [1, 3])
 def test_bounded_data_runs_on_a_bounded_volume(tmp_path: Path, voters: int) -> None:
     """A hot document is rewritten until the log has filled the volume twice."""
     with small_cluster(tmp_path, voters) as members:
@@ -284,7 +284,7 @@ def test_compact_command_compacts_each_member_under_load(tmp_path: Path) -> None
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("voters", [pytest.param(1, marks=pytest.mark.on_demand), 3])
+@pytest.mark.parametrize("voters", [1, 3])
 def test_largest_transaction_fits_on_the_smallest_volume(tmp_path: Path, voters: int) -> None:
     """Further ones are refused once they would not fit, and no member runs out of space."""
     with small_cluster(tmp_path, voters) as members:
@@ -386,7 +386,6 @@ def test_full_queue_can_be_drained_one_document_at_a_time(tmp_path: Path) -> Non
         wait_for_writes(members, TIMEOUT_S + SWEEP_PAUSE_US / 1e6)
 
 
-@pytest.mark.on_demand
 @pytest.mark.extended
 def test_two_gibibytes_hold_1200_mebibytes_of_large_documents(tmp_path: Path) -> None:
     with small_cluster(tmp_path, 1, volume_bytes=2048 * MIB) as members:

@@ -1,7 +1,6 @@
 """Tests of the tiers and areas, and that every test belongs to them."""
 
 import itertools
-import re
 from pathlib import Path
 
 import pytest
@@ -44,19 +43,11 @@ def test_full_tier_runs_every_test_once_whatever_its_markers() -> None:
         assert 1 == count_runs(module, markers, full), (module, markers)
 
 
-def test_qualification_runs_every_extended_test_once_unless_it_is_on_demand() -> None:
+def test_qualification_runs_every_extended_test_once() -> None:
     selections = [each for step in STEPS.values() for each in selections_of(step.stages)]
 
     for module, markers in itertools.product(MODULES, [(), ("alone",), ("generated", "sim")]):
         assert 1 == count_runs(module, {"extended", *markers}, selections), (module, markers)
-        assert 0 == count_runs(module, {"extended", "on_demand", *markers}, selections)
-
-
-def test_manual_lists_every_module_with_tests_on_demand() -> None:
-    page = (ROOT / "docs/internals/testing.md").read_text()
-    marked = [each for each in MODULES if re.search(r"mark\.on_demand", (ROOT / each).read_text())]
-
-    assert sorted(marked) == sorted(re.findall(r"^\| `(tests/\S+\.py)` \|", page, re.MULTILINE))
 
 
 def test_gate_runs_a_test_with_servers_only_if_it_is_marked() -> None:

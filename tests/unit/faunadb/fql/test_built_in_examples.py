@@ -32,14 +32,7 @@ class SampleDatabase:
         assert 200 == pushed["status"], pushed
         self._token = self._store.data(data, ADMIN, typecheck=True)
         batch = [{"action": "documents", "collection": "Author", "key": ""}, json.loads(document)]
-        self.schema, self.data = schema, data
-        self.batch = "\n".join(map(json.dumps, batch)).encode()
-        self._store.import_request(self.batch, ADMIN)
-
-    def writes(self, query: str) -> bool:
-        """Return whether a query would write."""
-        who = self._token if query.startswith(AS_TOKEN) else ADMIN
-        return bool(self._store.query(query, who, commit=False)["stats"].get("write_ops"))
+        self._store.import_request("\n".join(map(json.dumps, batch)).encode(), ADMIN)
 
     def outcome(self, query: str) -> str:
         """Run a query without committing it, and return its outcome as one line of comments."""
