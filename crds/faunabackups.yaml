@@ -346,7 +346,7 @@ spec:
                         type: string
                   load:
                     description: >-
-                      Loading an earlier backup, for the verification of the log archive.
+                      Loading the backups on which the verification of the log archive starts.
                     type: object
                     properties:
                       segments:
@@ -370,7 +370,7 @@ spec:
                           The time, such as `4s250ms`, without the waits for `spec.bandwidthLimit`.
                         type: string
                   fetch:
-                    description: Downloading the log archive that follows that backup.
+                    description: Downloading the log archive that follows those backups.
                     type: object
                     properties:
                       segments:
