@@ -130,7 +130,7 @@ def test_skip_scans_in_batches_match_the_plain_evaluator(seed: int) -> None:
     ends = [".map(<of>).toArray()", ".first()?.id", ".count()", ".nonEmpty()", ".sum(.n)"]
 
     with counted_skip_scans() as counts:
-        for _ in range(by_effort(6, 40)):
+        for _ in range(by_effort(8, 40)):
             report = subquery + rng.choice(rests) + rng.choice(ends)
             rows = f"<source>.where(.owner != null).map(d => {report}).toArray()"
             shape = rng.choice([rows, rows, f"at (<time>) {{ {rows} }}", f"<write>\n{rows}"])
