@@ -56,7 +56,7 @@ def pages() -> dict[Path, str]:
             list(_bandwidth(sizing)),
             list(_times(large)),
             list(_load(large)),
-            list(_restores(_read("recovery-time.json")["runs"])),
+            list(_restores(_read("recovery-time.json").get("runs", ()))),
             list(_verification(sizing)),
         ],
         CPU_GUIDE: [
