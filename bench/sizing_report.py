@@ -57,7 +57,7 @@ def pages() -> dict[Path, str]:
             list(_times(large)),
             list(_load(large)),
             list(_moves(_read("move-database.json"))),
-            list(_restores(_read("recovery-time.json")["runs"])),
+            list(_restores(_read("recovery-time.json").get("runs", ()))),
             list(_verification(sizing)),
         ],
         SCALING_PAGE: [

@@ -32,6 +32,7 @@ ONLY_IN = {
         *("cluster restart", "cluster hibernate", "cluster resume", "cluster maintenance"),
         *("cluster rotate-ca", "cluster rotate-root-secret", "member replace", "standby reseed"),
         *("volume set-class", "volume keep", "volume delete", "volume rebind"),
+        "standby switchover",
         "backup move-database",
     },
 }
