@@ -70,7 +70,13 @@ test("an unusable file is named without its content", async (t) => {
       error.name === expected && error.message.includes(secretFile) && !/s3cret/.test(error.stack);
 
     await assert.rejects(client.query(fql`x`), isClear("Unauthorized"));
-    await assert.rejects(client.live(fql`x`).results().next(), isClear("Unauthorized"));
+    await assert.rejects(
+      client
+        .live(fql`x`)
+        .results()
+        .next(),
+      isClear("Unauthorized"),
+    );
     assert.throws(() => new Client({ secretFile }), isClear("TypeError"));
   }
 });

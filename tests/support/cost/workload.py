@@ -102,7 +102,8 @@ READ = Operation("User.byId(id)", ("id",))
 CREATE = Operation("User.create(user).id", ("user",))
 FEW_CREATES = Operation(CREATE.query, CREATE.variables, repeats=20)  # Builds remain immediate.
 REPORT = Operation("User.all().groupBy(.city, { sum: Set.sum(.balance) }).toArray()", repeats=10)
-FILTERED_SCAN = Operation("User.where(.age > 60 && .balance < 50000).count()", repeats=2)
+# The addition keeps the planner from reading `byCity` with a skip scan.
+FILTERED_SCAN = Operation("User.where(.age + 1 > 61 && .balance < 50000).count()", repeats=2)
 PAGE_WITH_JOINS = Operation(
     """let me = Query.identity()
        Post.where(.city == "city0").order(desc(.created)).take(20).map(post => {
@@ -127,6 +128,7 @@ OPERATIONS = {
     "distinct terms": Operation("User.all().map(.city).distinct()", repeats=10),
     "16 concurrent reads": Operation(READ.query, READ.variables, repeats=5, clients=16),
     "scan with a filter": FILTERED_SCAN,
+    "skip scan": Operation("User.where(.age == 60 && .balance < 50000).count()", repeats=10),
     "scan with a sort": Operation("User.all().order(desc(.balance)).take(10).toArray()", repeats=2),
     "scan of arrays and strings": Operation(
         "User.where(u => u.tags.includes('t3') && u.bio.includes('77')).count()", repeats=2
