@@ -59,8 +59,17 @@ def await_end(kubectl: Kubectl, request: str) -> None:
         )
 
 
-def await_token(kubectl: Kubectl, name: str) -> str:
-    """Return the token of a demoted cluster once it is published. Raises `Refused` without one."""
+def last_change_code(cluster: Object) -> str:
+    """Return the code of the request that last changed a cluster's role, or ""."""
+    history = recorded_role(cluster_status(cluster)).history
+    return history[-1].code if history else ""
+
+
+def await_token(kubectl: Kubectl, name: str, code: str = "") -> str:
+    """Return the token of a demoted cluster once it is published. Raises `Refused` without one.
+
+    With `code`, the token must be that of the demotion which was confirmed with this code.
+    """
 
     def has_ended(cluster: Object) -> bool:
         status = cluster_status(cluster)
@@ -73,6 +82,10 @@ def await_token(kubectl: Kubectl, name: str) -> str:
         return expects_none or not stored_role(status).awaits_token
 
     cluster = wait_with_progress(lambda: kubectl.get(CLUSTER, name), has_ended)
+    if code and code != last_change_code(cluster):
+        raise Refused(
+            f"{name} was demoted, but has changed its role again; see kubectl fauna status {name}"
+        )
     standby = stored_role(cluster_status(cluster)).standby
     if standby is None or not standby.demotion_token:
         raise Refused(
@@ -92,7 +105,7 @@ class RoleChangeRequest:
         self._kubectl = kubectl
         self._cluster = cluster
         self._operation = operation
-        self._code = ""  # of the consent that was offered
+        self.code = ""  # of the consent that was offered
         self.name = f"{cluster}-{operation.lower()}-{secrets.token_hex(3)}"
 
     def run(
@@ -144,12 +157,12 @@ class RoleChangeRequest:
                 f"{consent.message}\nNothing was changed. To proceed, add --accept-data-loss."
             )
         click.echo(consent.message, err=True)
-        self._code = consent.code
+        self.code = consent.code
 
     def confirm(self, **fields: object) -> None:
         """Confirm the consent that was offered, and add `fields` to the spec in the same write."""
         try:
-            self._kubectl.set_spec(ROLE_CHANGE, self.name, {**fields, "confirm": self._code})
+            self._kubectl.set_spec(ROLE_CHANGE, self.name, {**fields, "confirm": self.code})
         except Refused as refused:  # the confirmation may have been stored nevertheless
             raise Refused(f"{refused}\n{self.withdraw()}") from None
 
@@ -165,7 +178,7 @@ class RoleChangeRequest:
                 return status.phase == RoleChangePhase.COMPLETED
             with suppress(Refused):  # the next poll of the request reports a lasting error
                 cluster = self._kubectl.get(CLUSTER, self._cluster)
-                change = recorded_role(cluster_status(cluster)).change(self._code)
+                change = recorded_role(cluster_status(cluster)).change(self.code)
                 return change is not None and until(cluster)
             return False
 

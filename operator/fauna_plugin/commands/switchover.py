@@ -20,7 +20,6 @@ from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
     RoleStatus,
     cluster_status,
-    recorded_role,
     stored_role,
 )
 from fauna_operator.model.api.common import stored_status
@@ -40,6 +39,7 @@ from fauna_plugin.role_change import (
     await_end,
     await_token,
     is_standby,
+    last_change_code,
     timeout_option,
 )
 from fauna_plugin.specs import cluster_spec
@@ -111,9 +111,9 @@ class _Site:
 
     def was_demoted_for(self, successor: "_Site") -> bool:
         """Return whether the last change of role was the first half of a switchover."""
-        codes = [change.code for change in recorded_role(self.status).history[-1:]]
+        code = last_change_code(self.cluster)
         return is_standby(self.cluster) and any(
-            each["spec"].get("confirm") in codes
+            each["spec"].get("confirm") == code
             and each["metadata"].get("annotations", {}).get(SUCCESSOR) == successor.uid
             for each in self.requests
         )
@@ -210,13 +210,15 @@ class _Switchover:
         self._demotion.confirm()
         self._demotion.await_result(until=is_standby)
         self._unfinished.remove(self._demotion)
-        token = await_token(source.kubectl, source.name)
+        token = await_token(source.kubectl, source.name, self._demotion.code)
         click.echo(f"All writes are archived. Promoting {target}", err=True)
         self._promotion.confirm(token=token)
 
     def _resume(self) -> None:
-        click.echo(f"{self._source} is already demoted. Promoting {self._target}", err=True)
-        self._offer(self._promotion, token=await_token(self._source.kubectl, self._source.name))
+        source = self._source
+        click.echo(f"{source} is already demoted. Promoting {self._target}", err=True)
+        token = await_token(source.kubectl, source.name, last_change_code(source.cluster))
+        self._offer(self._promotion, token=token)
         self._promotion.confirm()
 
     def _offer(

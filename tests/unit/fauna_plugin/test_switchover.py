@@ -9,14 +9,15 @@ import itertools
 import json
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
+from typing import Any
 from unittest import mock
 
 import pytest
 from click.testing import CliRunner, Result
 
 from fauna_operator.model.role_changes import KIND
-from fauna_plugin import waiting
-from fauna_plugin.commands import standby
+from fauna_plugin import role_change, waiting
+from fauna_plugin.commands import standby, switchover
 from fauna_plugin.kubectl import Refused
 from fauna_plugin.withdrawal import INTERRUPTED
 from support.effort import IS_SMALL, by_effort
@@ -196,6 +197,31 @@ def test_token_of_a_demotion_for_another_purpose_is_not_used(
 
     with pytest.raises(Refused, match="was not demoted by a switchover to west/orders"):
         switch(terminal)
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_suspended_command_does_not_use_the_token_of_a_later_demotion(
+    terminal: Terminal, *, is_resumed: bool
+) -> None:
+    def await_later_token(*arguments: Any) -> str:
+        for operation in ("UndoDemotion", "Demote"):
+            terminal.world.change_role(EAST, operation)
+        return role_change.await_token(*arguments)
+
+    if is_resumed:
+        killing = mock.patch.object(switchover, "await_token", side_effect=Killed)
+        with killing, pytest.raises(Killed):
+            switch(terminal)
+    with (
+        mock.patch.object(switchover, "await_token", await_later_token),
+        pytest.raises(Refused, match="has changed its role again"),
+    ):
+        switch(terminal)
+
+    terminal.world.run()
+    assert ["Demote", "UndoDemotion", "Demote"] == operations(terminal.world, EAST)
+    assert [] == writable(terminal.world)
 
 
 def test_promote_returns_as_soon_as_the_cluster_accepts_writes(terminal: Terminal) -> None:
