@@ -108,7 +108,7 @@ spec:
                   For `Promote`: the `status.standby.demotionToken` of the demoted source. To
                   shorten a switchover, create the request without it before the demotion, and
                   add it together with `confirm`. Such a request offers its code only while
-                  the standby is replaying.
+                  the standby is replaying, and can use its fencing record if it has one.
                 type: string
                 minLength: 1
                 maxLength: 512

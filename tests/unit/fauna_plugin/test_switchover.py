@@ -224,6 +224,21 @@ def test_suspended_command_does_not_use_the_token_of_a_later_demotion(
     assert [] == writable(terminal.world)
 
 
+def test_promotion_is_not_offered_ahead_while_the_fencing_record_is_unusable() -> None:
+    with new_terminal(is_fenced=True) as terminal:
+        world, west = terminal.world, terminal.world.sites[WEST]
+        world.stop(WEST, "record")
+        world.run(4)
+        west.request_change("early", "Promote")
+        world.run(3)
+        assert "Pending" == west.change_status("early")["phase"]
+        assert "waiting for the fencing record" in west.change_status("early")["message"]
+
+        west.reaches_records = True
+        world.run(6)
+        assert "AwaitingConsent" == west.change_status("early")["phase"]
+
+
 def test_promote_returns_as_soon_as_the_cluster_accepts_writes(terminal: Terminal) -> None:
     token = run(terminal, EAST, "demote").stdout.strip()
     run(terminal, WEST, "promote", f"--token={token}")

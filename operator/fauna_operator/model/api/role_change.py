@@ -83,7 +83,8 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
     token: Annotated[str, Length(min=1, max=512), OPTIONAL] = ""
     """For `Promote`: the `status.standby.demotionToken` of the demoted source. To shorten a
     switchover, create the request without it before the demotion, and add it together with
-    `confirm`. Such a request offers its code only while the standby is replaying."""
+    `confirm`. Such a request offers its code only while the standby is replaying, and can use its
+    fencing record if it has one."""
 
     target_time: Annotated[
         str,

@@ -123,7 +123,7 @@ def _offer(view: View, request: RoleChange) -> Outcome:
         return _fail(view, request, RoleChangeReason.CONSENT_INVALID, why)
     if failure := _failure(view, request):
         return _fail(view, request, *failure)
-    if request.spec.awaits_token and (obstacle := _replay_obstacle(leader)):
+    if request.spec.awaits_token and (obstacle := _takeover_obstacle(leader)):
         return _report(view, request, message=obstacle)
     shared_ts = _shared_ts(leader, is_forced=request.spec.force)
     record = leader.fencing.record if leader and leader.fencing else None
@@ -133,8 +133,11 @@ def _offer(view: View, request: RoleChange) -> Outcome:
     return _report(view, request, phase=phase, consent=consent, message=consent_request(consent))
 
 
-def _replay_obstacle(leader: MemberResponse | None) -> str:
-    """Return why a standby could not apply its source's last writes right now, or ""."""
+def _takeover_obstacle(leader: MemberResponse | None) -> str:
+    """Return why a standby could not take over from a source that is demoted right now, or ""."""
+    fencing = leader.fencing if leader else None
+    if fencing is not None and not fencing.is_usable:
+        return f"waiting for the fencing record: {fencing.message or 'it has not been read yet'}"
     report = leader.standby.replay if leader and leader.standby else None
     if report is None or report.age_ms > REPLAYER_AGE_MS_MAX:
         return "waiting for the replayer, which is not reporting to the leader"
