@@ -39,6 +39,7 @@ class Observation(msgspec.Struct, frozen=True):
     certificates: Mapping[str, Certificate] = {}  # the client certificates, by role
     backups: tuple[Backup, ...] = ()
     base_backups: frozenset[str] = frozenset()  # the names of those that the operator created
+    in_use: frozenset[str] = frozenset()  # the names of those that unfinished restores refer to
     archiver: Object | None = None  # the archiver's Deployment
     # A Deployment of that name from another FaunaCluster, as a namespace restore creates it.
     foreign_archiver: Object | None = None

@@ -8,14 +8,16 @@ from fauna_operator import pki
 from fauna_operator.clients.archiver_api import ReadReport, find_report
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.clients.lookups import is_exclusive
+from fauna_operator.clients.lookups import active_restores, is_exclusive
 from fauna_operator.controllers.archive.model import Observation
+from fauna_operator.controllers.archive.recovery_time import HISTORY_MAX
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.objects import Object, secret_data
+from fauna_operator.model.restores import backup_in_use
 from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_managed, is_owned_by
 from fauna_operator.runtime.client_certificates import client_certificates
 
@@ -81,7 +83,10 @@ async def observe(
     except (Refused, Unreachable) as error:
         why = f"the operator has no status from Deployment {desired.name}-archive: {error}"
         return msgspec.structs.replace(observed, no_report=why)
-    return msgspec.structs.replace(observed, report=report)
+    can_expire = sum(backup.is_automatic for backup in observed.backups) > HISTORY_MAX
+    restores = await active_restores(kube, namespace) if can_expire else []
+    in_use = frozenset(backup_in_use(each).backup_name for each in restores)
+    return msgspec.structs.replace(observed, report=report, in_use=in_use)
 
 
 async def _is_store_exclusive(

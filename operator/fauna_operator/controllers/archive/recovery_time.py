@@ -218,7 +218,7 @@ def _surplus(observed: Observation, now: float) -> Iterator[Expire]:
         for backup in ended[:-HISTORY_MAX]:
             is_checked = epoch(backup.record.completed_at) < recovery.checked_us / 1e6
             is_needed = backup.spec.keep or backup.stored_id in recovery.needed_backups
-            if is_checked and not is_needed:
+            if is_checked and not is_needed and backup.name not in observed.in_use:
                 why = f"{HISTORY_MAX} later automatic backups exist"
                 yield Expire(backup.name, backup.uid, backup.resource_version, why)
 

@@ -315,3 +315,19 @@ def test_backup_stays_while_a_recoverable_time_depends_on_it() -> None:
     cluster.wait()
 
     assert [FIRST, "orders-auto-3", "orders-auto-4"] == cluster.unexpired
+
+
+def test_backup_stays_while_a_pending_restore_names_it() -> None:
+    cluster = Timed("5m")
+    spec = {
+        "source": {"backupRef": {"name": FIRST}},
+        "target": {"inPlace": {"clusterRef": {"name": "other"}}},
+    }
+    cluster.env.put({"kind": "FaunaRestore", "metadata": {"name": "queued"}, "spec": spec})
+    pauses_s(cluster, cluster.complete, 2)
+    cluster.wait()
+    assert FIRST in cluster.unexpired
+
+    cluster.env.remove("FaunaRestore", "queued")
+    cluster.wait()
+    assert FIRST not in cluster.unexpired
