@@ -7,8 +7,7 @@ Note: methods that search for an element use `structurally_equal`, which differs
 """
 
 from dataclasses import dataclass, field
-from functools import partial
-from itertools import chain, compress
+from itertools import compress
 from typing import Any
 
 from faunadb.fql.executor.aggregates import DistinctValues
@@ -280,14 +279,18 @@ def flatten(rt: Runtime, this: Items) -> Items:
 
     [[1, 2], [3]].flatten() // => [1, 2, 3]
     """
-    return list(chain.from_iterable([_copied_array(rt, item) for item in this]))
+    flat: Items = []
+    for items in map(_checked_array, this):
+        # Each copy follows its charge, so that the next charge finds the memory that it has taken.
+        rt.charge(1 + len(items) // COPIED_ELEMENTS_PER_STEP)
+        flat.extend(items)
+    return flat
 
 
-def _copied_array(rt: Runtime, value: Any) -> Items:
-    """Charge for copying `value` and return it, or raise `type_mismatch` unless it is an array."""
+def _checked_array(value: Any) -> Items:
+    """Return `value`, or raise `type_mismatch` unless it is an array."""
     if type(value) is not list:
         raise type_mismatch("Array<Any>", type_name(value))
-    rt.charge(1 + len(value) // COPIED_ELEMENTS_PER_STEP)
     return value
 
 
@@ -297,7 +300,7 @@ def flat_map(rt: Runtime, this: Items, mapper: Any) -> Items:
 
     ["a b", "c"].flatMap(text => text.split(" ")) // => ["a", "b", "c"]
     """
-    return list(chain.from_iterable(map_array(rt, mapper, this, partial(_copied_array, rt))))
+    return flatten(rt, map_array(rt, mapper, this, _checked_array))
 
 
 @method("Array#", "fold", "(seed: B, reducer: (B, A) => B) => B")

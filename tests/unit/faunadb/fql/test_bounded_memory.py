@@ -391,6 +391,7 @@ def test_many_small_charges_cannot_add_up_to_much_memory(store: EngineStore, for
         each % "C.create({ c: text }).id", (each % "text") + ".toArray().join('')",
         (each % "text") + ".toArray().toString()", (each % "text") + ".order().first()",
         (each % "numbers") + ".toArray().flatten()", (each % "Large(1)") + ".toArray().toString()",
+        "Array.sequence(0, 1000).flatMap(_ => numbers)",
         '"' + "#{text}" * 1000 + '"', "text.slice(0, 3000).replaceAll('a', text)",
     ]  # fmt: skip
     assert {} == refilled_excesses(store, texts, form)

@@ -180,7 +180,8 @@ def test_covered_read_conflicts_with_every_write_that_changes_its_result(seed: i
 @pytest.fixture(scope="module")
 def large() -> EngineStore:
     store = EngineStore()
-    store.data(SCHEMA.replace("sorted: {", "sorted: {terms: [{field: 'unset'}], "))
+    unusable = "terms: [{field: 'unset'}, {field: 'unknown'}]"  # A skip scan supplies only one.
+    store.data(SCHEMA.replace("sorted: {", f"sorted: {{{unusable}, "))
     store.data("Set.sequence(0, 1100).forEach(n => T.create({n: n, kind: 1, x: 2, other: n % 7}))")
     return store
 

@@ -68,7 +68,7 @@ cases:
   - {query: "Time(\"2020-01-01T00:00:00Z\").add(1, \"day\")", tagged: {"@time": "2020-01-02T00:00:00Z"}}
   - {query: "Time(\"2020-01-01T00:00:00Z\").add(0.3, \"seconds\")", tagged: {"@time": "2020-01-01T00:00:00.300Z"}}
   - {query: "Time(\"2020-01-01T00:00:01Z\").add(-0.3, \"seconds\")", tagged: {"@time": "2020-01-01T00:00:00.700Z"}}
-  - {query: "Time(\"2020-01-01T00:00:00Z\").add(1, \"month\")", fails: invalid_unit}
+  - {query: "Time(\"2020-01-01T00:00:00Z\").add(1, \"fortnight\")", fails: invalid_unit}
   - {query: "Time(\"2020-01-01T00:00:00Z\").subtract(1, \"nanosecond\")", tagged: {"@time": "2019-12-31T23:59:59.999999999Z"}}
   - {query: "Time(\"2020-01-01T00:00:00Z\").add(9223372036854775807, \"days\")", fails: invalid_time, message: "Time exceeds the maximum value."}
   - {query: "Time(\"2020-01-01T00:00:00Z\").subtract(9223372036854775807, \"days\")", fails: invalid_time, message: "Time exceeds the minimum value."}
