@@ -180,8 +180,7 @@ def test_covered_read_conflicts_with_every_write_that_changes_its_result(seed: i
 @pytest.fixture(scope="module")
 def large() -> EngineStore:
     store = EngineStore()
-    unusable = "terms: [{field: 'unset'}, {field: 'unknown'}]"  # A skip scan supplies only one.
-    store.data(SCHEMA.replace("sorted: {", f"sorted: {{{unusable}, "))
+    store.data(SCHEMA.replace("sorted: {", "sorted: {terms: [{field: 'unset'}], "))
     store.data("Set.sequence(0, 1100).forEach(n => T.create({n: n, kind: 1, x: 2, other: n % 7}))")
     return store
 
@@ -303,13 +302,13 @@ def test_head_of_sorted_set_holds_few_documents(
         for n in range(2000):
             held["now"] += 1
             held["peak"] = max(held["peak"], held["now"])
-            yield {"n": -n, "doc": Tracked()}, n
+            yield {"n": n, "other": -n, "doc": Tracked()}, n  # No index has `other`.
 
     monkeypatch.setattr(sets.AllSet, "elements", elements)
     monkeypatch.setattr(sets.AllSet, "operator", lambda *_: None)
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 1000)
 
-    response, _ = evaluate(large, f"T.all().order(.n).map(x => {{n: x.n}}){tail}")
+    response, _ = evaluate(large, f"T.all().order(.other).map(x => {{n: x.n}}){tail}")
 
     assert 200 == response.http_status
     assert operators.Rows.SIZE_MAX <= held["peak"] <= 3 * operators.Rows.SIZE_MAX
