@@ -155,7 +155,7 @@ def _given_terms(
     rt: Runtime, planner: SetPlanner, fields: Fields, index: IndexDefinition, binding: Binding
 ) -> dict[Path, tuple[Any, ...]]:
     """Return the terms that all sets share: those of the reader's role, or of a skip scan."""
-    paths = {one.path for one in binding.plan.parameters}
+    paths = {one.path for one in binding.plan.parameters}.union(index.terms[1:])
     if fields.is_free and index.terms and index.terms[0] not in paths:
         first = planner.statements.first_terms.of(rt, fields.coll.id, fields.at, index)
         return {} if first is None else {first.path: tuple(first.members.values())}

@@ -165,3 +165,15 @@ def test_collection_with_few_documents_for_each_clinic_is_scanned() -> None:
     store = store_with("Array.sequence(0, 5)", 5 * skipping.ENTRIES_PER_TERM_MIN - 1)
 
     assert (("scan", "Visit", ""),) == measure(store, READS[0]).plan
+
+
+def test_batch_of_subqueries_reads_an_index_that_repeats_its_first_term() -> None:
+    store = store_with('["a", "b"]', 60)
+    terms = [{"field": name} for name in ("clinic", "room", "start", "clinic")]
+    store.data(
+        "Visit.definition.update({ indexes: { byRoom: null, again: { terms: terms } } })",
+        terms=terms,
+    )
+    text = "Array.sequence(0, 9).map(n => Visit.where(.room == n && .start == 7 * n).count())"
+
+    assert scanned(store, text) == store.data(text)
