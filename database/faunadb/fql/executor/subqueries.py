@@ -150,7 +150,8 @@ def _passed(rt: Runtime, groups: Groups, tests: Sequence[Test]) -> Groups:
             results = accepted(rt, groups.callbacks(predicates), groups.column, at, {})
             keep = list(map(bool if outcome else not_, results))
             sizes = [None if part is None else sum(part) for part in groups.lists(keep)]
-            groups = _selected(groups.column, keep, sizes)
+            places = places_of(keep, len(keep))
+            groups = Groups(groups.column.take(places) if places else Column([]), sizes)
     return groups
 
 
@@ -166,20 +167,6 @@ def _window_of_lists(
     lists = [one if is_wanted else None for one, is_wanted in zip(lists, is_open, strict=True)]
     rt.charge(len(lists) + sum([min(len(one), end) for one in lists if one]) // NODES_PER_STEP)
     return _groups_of([one and one[start:end] for one in lists])
-
-
-def _truncated(groups: Groups, sizes: list[int | None]) -> Groups:
-    """Return only the first elements of each group. A size of None leaves its set unread."""
-    if sizes == groups.sizes:
-        return groups
-    pairs = zip(groups.counts, sizes, strict=True)
-    keep = [number < (size or 0) for count, size in pairs for number in range(count)]
-    return _selected(groups.column, keep, sizes)
-
-
-def _selected(column: Column, keep: Sequence[bool], sizes: list[int | None]) -> Groups:
-    places = places_of(keep, column.size)
-    return Groups(column.take(places) if places else Column([]), sizes)
 
 
 def read_groups(rt: Runtime, sets: Sequence[Any], count: int, demand: Demand) -> Groups | None:
@@ -210,14 +197,12 @@ def read_pages(rt: Runtime, sets: Sequence[Any], size: int) -> Groups | None:
     is_limited = kind is TakeSet and first.limit <= size
     if is_limited:
         sets = list(map(_source_of, sets))
-        size = first.limit
     if type(sets[0]) in (MapSet, TakeSet):
         return None  # A page does not call the function of a `map` for the element that follows it.
-    if (groups := read_groups(rt, sets, size + 1, Demand.SOME)) is None:
-        return None
-    if is_limited:
-        return _truncated(groups, [one and min(one, size) for one in groups.sizes])
-    return _truncated(groups, [None if (one or 0) >= size else one for one in groups.sizes])
+    groups = read_groups(rt, sets, first.limit if is_limited else size + 1, Demand.SOME)
+    if groups is None or is_limited:
+        return groups
+    return _groups_of([None if len(one or ()) >= size else one for one in groups.lists()])
 
 
 def _mapped(rt: Runtime, sets: Sequence[MapSet], sources: Groups | None) -> Groups | None:

@@ -293,6 +293,8 @@ def _blocks_in_id_order(
         blocks, found = min(reads, key=lambda read: len(read[1]))
         turns = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
         quota = FIRST_TURN_ROWS + turns if turns >= 0 else 0  # It begins with a whole block.
+        if not rt.may_read_ahead:  # A document that is not scanned by row must cause no conflict.
+            quota = (len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
         while with_scan and scanned_count < quota:
             if (documents := documents or next(scanned, None)) is None:
                 return

@@ -32,6 +32,7 @@ from support.fql.scan_data import evaluate, evaluate_on_loop
 
 pytestmark = pytest.mark.usefixtures("small_batches")
 
+Dependencies = Callable[[str, str], set[str]]
 COUNT = 120
 CALLERS = "server", "@doc/U/1", "@doc/U/3", "@doc/U/5"  # No user may read every third ticket.
 # `<trap>` is true for each ticket `d` that the query needs.
@@ -253,17 +254,43 @@ def test_function_never_sees_a_hidden_row(
     assert {1, 2} == {number % 3 for number in seen}
 
 
-@pytest.mark.parametrize("seed", seeds(1, 3, 12))
-def test_query_that_may_write_reads_no_surplus(store: EngineStore, seed: int) -> None:
-    rng = random.Random(seed)
+@pytest.fixture(scope="module")
+def dependencies(store: EngineStore) -> Dependencies:
+    """A function that returns the documents whose update conflicts with a query of a caller."""
     docs = [doc for n in range(1, COUNT) for doc in (f"T({n})", f"U({1000 + n})")]
     updates = {doc: evaluate(store, f"{doc}!.update({{x: 1}})")[1] for doc in docs}
     written = {doc: [key for key, _ in effects.writes] for doc, effects in updates.items()}
 
-    def dependencies(text: str, who: str) -> set[str]:
+    def of_query(text: str, who: str) -> set[str]:
         reads = evaluate(store, text, who)[1].reads
         return {doc for doc, keys in written.items() if conflicts(reads, keys)}
 
+    return of_query
+
+
+@pytest.mark.parametrize("who", ["server", "@doc/U/5"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "T.where(.kind == 1).where(d => true && d.n > 34).take(5).count()",
+        "T.where(.kind == 1).where(d => true && d.n > 34).map(.id).paginate(3)",
+        "T.where(.kind == 1 && .n > 34).map(.id).toArray()",
+        "T.where(.kind == 1 && .n > 60 && .i >= 1).map(.id).paginate(3)",
+        'Set.sequence(0, 9).map(n => T.byKind(1).where(.org != "c").take(2))',
+    ],
+)
+def test_query_that_may_write_depends_on_no_more_documents_than_by_row(
+    dependencies: Dependencies, text: str, who: str
+) -> None:
+    with plain_evaluator():
+        needed = dependencies(text, who)
+
+    assert set() == dependencies(may_write(text), who) - needed
+
+
+@pytest.mark.parametrize("seed", seeds(1, 3, 12))
+def test_query_that_may_write_reads_no_surplus(dependencies: Dependencies, seed: int) -> None:
+    rng = random.Random(seed)
     has_surplus = False
     for _ in range(by_effort(15, 40)):
         who = rng.choice(CALLERS)
