@@ -298,11 +298,8 @@ def usable_indexes(coll: CollectionDefinition, ts: int) -> list[IndexDefinition]
     ]
 
 
-def choose_for_count(
-    indexes: Sequence[IndexDefinition], formula: Formula, first_terms: Lister | None
-) -> Race | None:
+def choose_for_count(chooser: Chooser, formula: Formula) -> Race | None:
     """Return the choice for a read that needs no order. It prefers one plan to a race."""
-    chooser = Chooser(indexes, is_in_id_order, first_terms=first_terms)
     choice = chooser.choose(formula)
     if choice is None or choice.only_plan:
         return choice

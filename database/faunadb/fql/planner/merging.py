@@ -206,7 +206,6 @@ class Merge:
         self._rt = rt
         self._keys = SortKeys(rt, order, is_written=False)
         self._at = at
-        self._count = len(order)
         self.parts = parts
         self._descending = order[0].descending
         self._collated = [(n, orderings[n][0]) for n, one in enumerate(order) if one.is_collated]
@@ -290,7 +289,7 @@ class Merge:
     def _sorted(self, elements: Iterator[tuple[Doc, Any]], read: IndexRead) -> Iterator[_Row]:
         def named(element: tuple[Doc, Any]) -> tuple[Any, _Row]:
             doc, position = element
-            keys, run = read.keys.of(position[0][: self._count], is_copy=False)
+            keys, run = read.keys.of(position[0][: read.keys.count], is_copy=False)
             row = keys, doc, position
             return run or (keys if read.is_reversed else None), row
 

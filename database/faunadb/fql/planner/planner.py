@@ -400,7 +400,8 @@ class _Selection:
         is_free = self._fields.is_free
         if is_unordered and is_free and self._binding is None:
             indexes = self._indexes_for(EVERYTHING, source.formula)
-            choice = choose_for_count(indexes, source.formula, self.first_terms)
+            chooser = Chooser(indexes, is_in_id_order, first_terms=self.first_terms)
+            choice = choose_for_count(chooser, source.formula)
             is_confined = False
         else:
             choice, is_confined = self._choose(source, is_in_id_order)

@@ -155,10 +155,7 @@ def _with_choice(
     chooser = Chooser(indexes, is_in_id_order, first_terms=skippable.append)
     if isinstance(goal, tuple):
         chooser = chooser._replace(is_ordered=OrderColumns(goal).is_ordered, allows_whole=True)
-    if goal == ANY_ORDER:
-        choice = choose_for_count(indexes, formula, skippable.append)
-    else:
-        choice = chooser.choose(formula)
+    choice = choose_for_count(chooser, formula) if goal == ANY_ORDER else chooser.choose(formula)
     plan = msgspec.structs.replace(plan, skippable=tuple(skippable))
     if choice is None:
         return plan
