@@ -294,7 +294,7 @@ def _blocks_in_id_order(
         turns = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
         quota = FIRST_TURN_ROWS + turns if turns >= 0 else 0  # It begins with a whole block.
         if not rt.may_read_ahead:  # A document that is not scanned by row must cause no conflict.
-            quota = (len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+            quota = 1 + (len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
         while with_scan and scanned_count < quota:
             if (documents := documents or next(scanned, None)) is None:
                 return
@@ -325,12 +325,15 @@ def _id_blocks(rt: Runtime, reading: Reading, plan: Plan) -> Iterator[list[int]]
     for lookup in plan.lookups():
         counter = rt.report(*reading.operation(plan.index), repeat(0))
         rows = _rows_of(reading, plan, lookup, by_code_unit=plan.has_string_range)
+        is_empty = True
         for block in rows.blocks(lambda: FIRST_TURN_ROWS):
+            is_empty &= not block
             block.read(len(block))
             rt.charge(len(block) * ENTRY_STEPS)
             rt.charge_bytes_read()
             yield list(compress(block.ids(range(len(block))), map(not_, counter)))
-        yield [-1]
+        if is_empty:
+            yield [-1]
 
 
 def _scanned_blocks(rt: Runtime, reading: ById, wanted: Callable[[], int]) -> Iterator[RowBlock]:

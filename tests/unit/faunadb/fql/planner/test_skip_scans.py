@@ -9,6 +9,7 @@ from faunadb.fql import evaluate
 from faunadb.fql.planner import skipping
 from faunadb.fql.runtime.state import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
+from support.fql.batch_modes import plain_evaluator
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.fql.skip_scans import counted_skip_scans
 from support.fql.work import measure
@@ -177,3 +178,13 @@ def test_batch_of_subqueries_reads_an_index_that_repeats_its_first_term() -> Non
     text = "Array.sequence(0, 9).map(n => Visit.where(.room == n && .start == 7 * n).count())"
 
     assert scanned(store, text) == store.data(text)
+
+
+def test_query_that_may_write_scans_no_further_than_by_row() -> None:
+    """The scan takes turns with the lookups, and each of its documents can cause a conflict."""
+    store = store_with("Array.sequence(0, 10)", 200)
+    text = "Visit.where(.start >= 25).map(.id).toArray()\nPatient.create({})"
+    with plain_evaluator():
+        by_row = store.query(text, commit=False)["stats"]["read_ops"]
+
+    assert by_row == store.query(text, commit=False)["stats"]["read_ops"]
