@@ -28,10 +28,10 @@ operations:
     bytecodes_by_package: {api: 1895, cache: 172, disk: 1270, errors: 5, failures: 4, fql: 4238, histogram: 147, model: 29, net: 167, node: 6474, other: 864, ports: 8, raft: 1237, server: 142, state_machine: 16,
       store: 8353, syscalls: 75}
   distinct terms:
-    reason: Each turn is measured, and the timeout includes the wait before parsing.
-    counts: {allocated_bytes: 183305, bytecodes: 27162, syncs: 0.2, system_calls: 8.1}
-    bytecodes_by_package: {api: 1917, cache: 154, disk: 3990, errors: 5, failures: 4, fql: 7367, histogram: 150, model: 122, net: 167, node: 7467, other: 463, ports: 8, raft: 1237, server: 145, state_machine: 16,
-      store: 3878, syscalls: 75}
+    reason: Later pages and early ends use batches, and the planner considers a skip scan.
+    counts: {allocated_bytes: 189363, bytecodes: 28118, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1917, cache: 154, disk: 3990, errors: 5, failures: 4, fql: 8240, histogram: 150, model: 122, net: 167, node: 7467, other: 464, ports: 8, raft: 1237, server: 145, state_machine: 16,
+      store: 3960, syscalls: 75}
   16 concurrent reads:
     reason: Each turn is measured, and the timeout includes the wait before parsing.
     counts: {allocated_bytes: 42857, bytecodes: 8205, syncs: 0.025, system_calls: 2.612}
@@ -41,6 +41,11 @@ operations:
     counts: {allocated_bytes: 4099284, bytecodes: 150824, syncs: 1.0, system_calls: 50.0}
     bytecodes_by_package: {api: 1921, cache: 288, disk: 5065, errors: 24, failures: 18, fql: 71700, histogram: 398, model: 1266, net: 167, node: 16610, other: 1910, ports: 38, raft: 3622, server: 966, state_machine: 28,
       store: 46496, syscalls: 209, text: 97}
+  skip scan:
+    reason: Later pages and early ends use batches, and the planner considers a skip scan.
+    counts: {allocated_bytes: 969555, bytecodes: 102016, syncs: 0.2, system_calls: 8.1}
+    bytecodes_by_package: {api: 1917, cache: 184, disk: 11490, errors: 5, failures: 4, fql: 26628, histogram: 147, model: 3055, net: 167, node: 12620, other: 2126, ports: 8, raft: 1237, server: 145, state_machine: 16,
+      store: 42184, syscalls: 75, text: 9}
   scan with a sort:
     reason: Sets are read in batches.
     counts: {allocated_bytes: 3991730, bytecodes: 145226, syncs: 1.0, system_calls: 70.0}
@@ -121,10 +126,10 @@ operations:
     bytecodes_by_package: {api: 1917, cache: 172, disk: 2063, errors: 5, failures: 4, fql: 12501, histogram: 148, model: 272, net: 167, node: 8015, other: 454, ports: 8, raft: 1237, server: 145, state_machine: 16,
       store: 2766, syscalls: 75}
   page with joins:
-    reason: Each turn is measured, and the timeout includes the wait before parsing.
-    counts: {allocated_bytes: 1243715, bytecodes: 203707, syncs: 0.4, system_calls: 11.6}
-    bytecodes_by_package: {api: 1924, cache: 443, disk: 19333, errors: 10, failures: 7, fql: 117351, histogram: 215, model: 4722, net: 167, node: 16633, other: 2933, ports: 15, raft: 1860, server: 272,
-      state_machine: 19, store: 37694, syscalls: 109}
+    reason: Later pages and early ends use batches, and the planner considers a skip scan.
+    counts: {allocated_bytes: 1292716, bytecodes: 209904, syncs: 0.4, system_calls: 11.6}
+    bytecodes_by_package: {api: 1924, cache: 443, disk: 19333, errors: 10, failures: 7, fql: 123342, histogram: 215, model: 4722, net: 167, node: 16633, other: 3148, ports: 15, raft: 1860, server: 272,
+      state_machine: 19, store: 37685, syscalls: 109}
   idle reconcile:
     reason: Filters read ahead, and a reconcile reads less and also plans for drains.
     counts: {allocated_bytes: 1306903, bytecodes: 121415, requests: 14.0, system_calls: 8.0}
