@@ -302,13 +302,13 @@ def test_head_of_sorted_set_holds_few_documents(
         for n in range(2000):
             held["now"] += 1
             held["peak"] = max(held["peak"], held["now"])
-            yield {"n": -n, "doc": Tracked()}, n
+            yield {"n": n, "other": -n, "doc": Tracked()}, n  # No index has `other`.
 
     monkeypatch.setattr(sets.AllSet, "elements", elements)
     monkeypatch.setattr(sets.AllSet, "operator", lambda *_: None)
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 1000)
 
-    response, _ = evaluate(large, f"T.all().order(.n).map(x => {{n: x.n}}){tail}")
+    response, _ = evaluate(large, f"T.all().order(.other).map(x => {{n: x.n}}){tail}")
 
     assert 200 == response.http_status
     assert operators.Rows.SIZE_MAX <= held["peak"] <= 3 * operators.Rows.SIZE_MAX
