@@ -136,7 +136,6 @@ class Session:
     def _new_call(self, path: str, content: Mapping[str, Any]) -> Call:
         request_id = new_request_id(secrets.token_bytes(16), self.directory.clock_offset_us)
         source = self.settings.secret
-        # With the value "true", a member of version 0.3.0 may respond in another format.
         headers = {
             **self.headers(source.current),
             ID_HEADER: request_id,

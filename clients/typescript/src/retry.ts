@@ -256,7 +256,6 @@ class Execution<T> {
     const identity = {
       "x-fauna-request-id": this.#requestId,
       "x-fauna-request-attempt": this.#maybeApplied ? "2" : "1",
-      // With the value "true", a member of version 0.3.0 may respond in another format.
       ...(node && { "x-fauna-shared-client": "1" }),
     };
     return { path, body, headers: { ...headers, ...identity } };
