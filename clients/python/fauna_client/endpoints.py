@@ -20,7 +20,7 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from fauna_client.retry_budget import budgets_by_secret
+from fauna_client.retry_policy import budgets_by_secret
 
 # Latencies of up to twice the lowest latency plus 1 ms rank equally.
 NEAR_FACTOR = 2.0

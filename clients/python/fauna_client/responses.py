@@ -14,11 +14,11 @@ from fauna_client.errors import (
     ServerError,
     Unauthorized,
 )
+from fauna_client.retry_policy import FINAL_CODES
 from fauna_client.tagged import decode
 from fauna_client.values import Event, FeedPage, Result
 
 _T = TypeVar("_T")
-_FINAL_CODES = ("query_cancelled", "too_many_wrong_passwords")
 _STRUCTURE_ERRORS = (KeyError, TypeError, AttributeError, RecursionError)
 
 
@@ -95,7 +95,7 @@ def read_error(status: int, body: bytes, retry_after_s: float = 0.0) -> QueryErr
 
 def is_final(error: FaunaError) -> bool:
     """Return whether the code of `error` rules out a retry, whatever its status."""
-    return isinstance(error, QueryError) and error.code in _FINAL_CODES
+    return isinstance(error, QueryError) and error.code in FINAL_CODES
 
 
 def error_of(status: int, content: dict[str, Any]) -> QueryError | Unauthorized:

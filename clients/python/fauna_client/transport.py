@@ -9,6 +9,7 @@ from typing import Any
 import httpx
 
 from fauna_client.retry import GRACE_S, TIMEOUT_HEADER
+from fauna_client.retry_policy import read_retry_after_s
 from fauna_client.settings import Settings
 from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send
 
@@ -62,7 +63,7 @@ def classify_outcome(response: httpx.Response | Exception) -> Outcome:
     """Convert an httpx response or exception, distinguishing unsent from unanswered requests."""
     match response:
         case httpx.Response():
-            delay_s = retry_after_s(response.headers)
+            delay_s = read_retry_after_s(response.headers)
             weight = _leader_weight(response.headers)
             return Responded(response.status_code, response.content, delay_s, weight)
         case httpx.PoolTimeout():
@@ -77,12 +78,6 @@ def classify_outcome(response: httpx.Response | Exception) -> Outcome:
 def describe(error: Exception) -> str:
     """Return the reason for a failed request, with the class of the exception."""
     return f"{type(error).__name__}: {error}".rstrip(": ")
-
-
-def retry_after_s(headers: httpx.Headers) -> float:
-    """Return the delay that a response requests, or 0 if it has none in seconds."""
-    text = headers.get("retry-after", "")
-    return float(text) if text.isdecimal() else 0.0
 
 
 def _leader_weight(headers: httpx.Headers) -> float:

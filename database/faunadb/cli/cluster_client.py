@@ -1,8 +1,9 @@
 """Requests to a cluster that are repeated through failovers, for commands such as `import`.
 
-Note: every request must be safe to repeat.
+Note: the requests have no request ID, so each must be safe to repeat.
 """
 
+import math
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -11,6 +12,7 @@ from copy import copy
 from dataclasses import replace
 from http import HTTPStatus
 from itertools import repeat
+from random import SystemRandom
 from typing import Any, Self, TypeVar
 
 import click
@@ -18,11 +20,19 @@ import httpx
 import msgspec
 
 from faunadb.cli.connection import Connection
+from faunadb.cli.retry_policy import (
+    FINAL_CODES,
+    NO_RESPONSE,
+    RETRIED_STATUSES,
+    Attempts,
+    RetryBudget,
+    read_retry_after_s,
+)
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
-BACKOFF_S = 0.05
-BACKOFF_MAX_S = 2.0
-_FINAL_CODES = ("query_cancelled", "too_many_wrong_passwords")
+FAILOVER_TIMEOUT = httpx.Timeout(
+    RESPONSE_TIMEOUT_S, connect=2.0
+)  # A listed member may be unroutable.
 _Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
@@ -55,7 +65,7 @@ class ClusterClient:
     """
 
     advice = "Run the same command again."
-    retried_statuses = frozenset({409, 429, 440, 502, 503, 504})
+    retried_statuses = RETRIED_STATUSES | {440}
     retried_codes = frozenset[str]()
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
@@ -63,7 +73,7 @@ class ClusterClient:
         self._patience_s = patience_s
         self._endpoints = [connection.endpoint]
         self._http = connection.client(RESPONSE_TIMEOUT_S)
-        self._lock = threading.Lock()
+        self._budget = RetryBudget()
         self._stopped = threading.Event()
         self._has_responded = False
 
@@ -114,35 +124,43 @@ class ClusterClient:
         self, method: str, path: str, body: Body, headers: Mapping[str, str]
     ) -> httpx.Response:
         """Return a successful response. Raises `RequestFailed`."""
-        give_up_s = None
-        backoff_s = BACKOFF_S
         bodies = repeat(body) if isinstance(body, bytes) else body
         headers = {"authorization": f"Bearer {self._connection.scoped_secret}", **headers}
-        while True:
-            connection = replace(self._connection, endpoint=self._endpoints[0])
+        attempts = Attempts(self._budget, time.monotonic, SystemRandom().random)
+        give_up_s = math.inf
+        reason = ""
+        while (remaining_s := give_up_s - time.monotonic()) > 0:
+            endpoints = self._endpoints.copy()
+            pause_s = attempts.pause_s(endpoints)
+            if reason and self._stopped.wait(min(pause_s, remaining_s)):
+                break
+            if pause_s:
+                continue
+            endpoint = next(each for each in endpoints if each not in attempts.tried)
+            timeout = (
+                self._http.timeout if endpoint == self._connection.endpoint else FAILOVER_TIMEOUT
+            )
             try:
                 response = self._http.request(
-                    method, connection.endpoint + path, content=next(bodies), headers=headers
+                    method, endpoint + path, content=next(bodies), headers=headers, timeout=timeout
                 )
             except httpx.HTTPError as error:
-                reason = connection.describe_failure(error)
+                reason = replace(self._connection, endpoint=endpoint).describe_failure(error)
                 if not self._has_responded:
                     raise RequestFailed(reason) from None
-                self._fail_over(connection)
+                attempts.record_failure(endpoint, NO_RESPONSE)
             else:
                 self._has_responded = True
                 if response.is_success:
+                    attempts.record_success()
                     return response
                 reason = self._retry_reason(response)
-                if response.status_code == HTTPStatus.SERVICE_UNAVAILABLE or (
-                    response.status_code == HTTPStatus.TOO_MANY_REQUESTS
-                    and backoff_s == BACKOFF_MAX_S
-                ):  # This member may be cut off from the others.
-                    self._fail_over(connection)
-            give_up_s = give_up_s or time.monotonic() + self._patience_s
-            if time.monotonic() >= give_up_s or self._stopped.wait(backoff_s):
-                raise RequestFailed(f"{reason} {self.advice}")
-            backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
+                retry_after_s = read_retry_after_s(response.headers)
+                attempts.record_failure(endpoint, response.status_code, retry_after_s)
+            if endpoint in attempts.tried:  # Later requests also try it last.
+                self._endpoints[:] = sorted(self._endpoints, key=endpoint.__eq__)
+            give_up_s = min(give_up_s, time.monotonic() + self._patience_s)
+        raise RequestFailed(f"{reason} {self.advice}")
 
     def _retry_reason(self, response: httpx.Response) -> str:
         """Return the message of an error that may pass. Raises `RequestRefused` for any other."""
@@ -157,15 +175,10 @@ class ClusterClient:
                 f"the server responded with HTTP {response.status_code}.",
             )
         is_transient = response.status_code in self.retried_statuses or code in self.retried_codes
-        if is_transient and code not in _FINAL_CODES:
+        if is_transient and code not in FINAL_CODES:
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()
         elif response.status_code == HTTPStatus.NOT_FOUND:
             message = "the server does not support this command; check --endpoint and its version"
         raise RequestRefused(response.status_code, code, message, summary)
-
-    def _fail_over(self, failed: Connection) -> None:
-        with self._lock:
-            if self._endpoints[0] == failed.endpoint:
-                self._endpoints[:] = [*self._endpoints[1:], failed.endpoint]

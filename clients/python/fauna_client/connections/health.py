@@ -18,7 +18,8 @@ from dataclasses import dataclass
 import httpx
 
 from fauna_client.endpoints import EndpointDirectory
-from fauna_client.retry import OVERDUE_S, STALL_S, UNKNOWN_OUTCOME_STATUSES
+from fauna_client.retry import OVERDUE_S, STALL_S
+from fauna_client.retry_policy import UNKNOWN_OUTCOME_STATUSES
 from fauna_client.steps import Exchange, Responded, Send, Wait
 
 CHECK_TIMEOUT_S = 2.0  # Longer than a normal leader election.

@@ -14,11 +14,11 @@ import httpx
 
 from fauna_client.errors import FaunaError, QueryError, Unauthorized, Unavailable
 from fauna_client.responses import is_final, json_object, read_error
-from fauna_client.retry import BACKOFF_S
+from fauna_client.retry_policy import BACKOFF_S, read_retry_after_s
 from fauna_client.session import Session
 from fauna_client.settings import positive_s
 from fauna_client.steps import Connect, Disconnect, Iteration, NoResponse, Receive, Wait
-from fauna_client.transport import json_bytes, retry_after_s
+from fauna_client.transport import json_bytes
 
 RECONNECT_TIMEOUT_S = 60.0
 BACKOFF_MAX_S = 4.0
@@ -136,7 +136,7 @@ class Channel:
                 yield from self._fill(http)
         if response.status_code == httpx.codes.OK:
             return http
-        self._retry_after_s = retry_after_s(httpx.Headers(list(response.headers)))
+        self._retry_after_s = read_retry_after_s(httpx.Headers(list(response.headers)))
         body = b""
         while part := (yield from self._read_body(http)):
             body += part

@@ -7,7 +7,6 @@ generator.py     the closed and the open loop
 tallies.py       throughput, latency and errors
 application.py   the base class of orders/, teams/ and job_queue/
 client.py        requests, retries and live queries
-retries.py       the pauses between attempts
 connector.py     the opening of connections
 """
 

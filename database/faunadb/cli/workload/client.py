@@ -11,7 +11,6 @@ import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
-from functools import lru_cache
 from random import Random
 from typing import Any, NamedTuple
 
@@ -20,20 +19,26 @@ import msgspec
 
 from faunadb.api.responses import LEADER_WEIGHT_HEADER
 from faunadb.cli.connection import Connection
+from faunadb.cli.retry_policy import (
+    FINAL_CODES,
+    NO_RESPONSE,
+    NOT_SENT,
+    RETRIED_STATUSES,
+    RETRY_WINDOW_S,
+    Attempts,
+    RetryBudget,
+    budgets_by_secret,
+    read_retry_after_s,
+)
 from faunadb.cli.workload.connector import PacedConnector
-from faunadb.cli.workload.retries import TOKENS_PER_SUCCESS, Attempts, RetryBudget
 
 CONNECT_S = 3.0
 GRACE_S = 1.0  # for a member to report a timeout itself
 AVOID_S = 5.0  # for which an endpoint that did not respond is passed over
 WEIGHT_S = 5.0  # for which the weight of a saturated leader applies
 SILENCE_S = 15.0  # three heartbeats of a live query
-BUDGETS_MAX = 1024
-RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
-_NOT_SENT, _NO_RESPONSE = 0, 599  # in place of an HTTP status
 _TIMED_OUT = 440
-_TEMPORARY = frozenset({_NOT_SENT, 409, 429, _TIMED_OUT, 502, 503, 504, _NO_RESPONSE})
-_FINAL_CODES = ("response_not_stored", "query_cancelled", "too_many_wrong_passwords")
+_TEMPORARY = RETRIED_STATUSES | {_TIMED_OUT}
 _TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, msgspec.DecodeError)
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -52,13 +57,15 @@ class QueryFailed(Exception):
     follows, with `N` in place of each number.
     """
 
-    def __init__(self, status: int, response: Mapping[str, Any], retry_after: str = "") -> None:
+    def __init__(
+        self, status: int, response: Mapping[str, Any], retry_after_s: float = 0.0
+    ) -> None:
         self.status = status
-        self.retry_after_s = float(retry_after) if retry_after.isdecimal() else 0.0
+        self.retry_after_s = retry_after_s
         error = response.get("error")
         details = error if isinstance(error, dict) else {}  # A proxy has its own format.
         self.code: str = details.get("code", f"http_{status}")
-        self.is_temporary = status in _TEMPORARY and self.code not in _FINAL_CODES
+        self.is_temporary = status in _TEMPORARY and self.code not in FINAL_CODES
         self.maybe_applied = status >= 500
         cause = re.sub(r"\d[\d.,]*", "N", str(details.get("message", "")).partition(". ")[0])
         self.reason = f"{self.code}: {cause}" if cause and self.is_temporary else self.code
@@ -89,7 +96,7 @@ class Client:
         self._weights: dict[str, tuple[float, float]] = {}  # each with the time of its expiry
         self._clock_offset_us = 0
         self._jitter = Random().random
-        self._budget_of = lru_cache(BUDGETS_MAX)(lambda _secret: RetryBudget())
+        self._budget_of = budgets_by_secret()
 
     async def discover(self, secret: str, *, members: bool) -> None:
         """Learn the cluster's time for request IDs, and optionally its reachable members.
@@ -112,7 +119,7 @@ class Client:
         now_us = time.time_ns() // 1000 + self._clock_offset_us
         headers = self._headers(secret)
         headers["x-fauna-request-id"] = f"{now_us}-{secrets.token_hex(16)}"
-        return await self._send(body, headers, self._budget_of(secret))
+        return await self._send(body, headers, self._budget_of(hash(secret)))
 
     async def _send(self, body: bytes, headers: dict[str, str], budget: RetryBudget) -> Any:
         """Send attempts until one succeeds or the policy allows no more."""
@@ -126,20 +133,19 @@ class Client:
             try:
                 result = await self._attempt(endpoint, body, headers)
             except QueryFailed as error:
-                if error.is_temporary:
-                    attempts.add(endpoint, error.status, error.retry_after_s)
                 error.maybe_applied |= attempts.maybe_applied
                 tries -= 1
                 if not error.is_temporary or error.status == _TIMED_OUT or not tries:
                     raise
-                for pause_s in attempts.pauses(error.status, len(self.endpoints)):
+                attempts.record_failure(endpoint, error.status, error.retry_after_s)
+                while pause_s := attempts.pause_s(self.endpoints):
                     if now_s() + pause_s > give_up_s:
                         raise
                     await asyncio.sleep(pause_s)
                 self.retries[error.code] += 1
                 self.on_retry(error)
             else:
-                budget.add(TOKENS_PER_SUCCESS, now_s())
+                attempts.record_success()
                 return result
 
     async def subscribe(self, text: str, secret: str, on_result: Callable[[Any], None]) -> None:
@@ -151,13 +157,12 @@ class Client:
                 headers=self._headers(secret),
                 timeout=aiohttp.ClientTimeout(connect=CONNECT_S, sock_read=SILENCE_S),
             ) as response:
-                retry_after = response.headers.get("retry-after", "")
                 async for line in response.content:
                     message = _decode(line)
                     for entry in message.get("results", [message]):
                         if "error" in entry:
                             status = entry.get("status", response.status)
-                            raise QueryFailed(status, entry, retry_after)
+                            raise QueryFailed(status, entry, read_retry_after_s(response.headers))
                         if "data" in entry:
                             on_result(entry["data"])
 
@@ -173,14 +178,14 @@ class Client:
             unsent = isinstance(
                 error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError
             )
-            status, code = (_NOT_SENT, "unreachable") if unsent else (_NO_RESPONSE, "no_response")
+            status, code = (NOT_SENT, "unreachable") if unsent else (NO_RESPONSE, "no_response")
             message = f"{type(error).__name__}. {endpoint}: {str(error) or 'timed out'}"
             raise QueryFailed(status, {"error": {"code": code, "message": message}}) from None
         with suppress(KeyError, ValueError):
             weight = float(response.headers[LEADER_WEIGHT_HEADER])
             self._weights[endpoint] = weight, time.monotonic() + WEIGHT_S
         if "data" not in content:
-            raise QueryFailed(response.status, content, response.headers.get("retry-after", ""))
+            raise QueryFailed(response.status, content, read_retry_after_s(response.headers))
         return content["data"]
 
     async def _describe(self, endpoint: str, secret: str) -> _Cluster | None:

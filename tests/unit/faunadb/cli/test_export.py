@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from faunadb.cli import cluster_client
+from faunadb.cli import cluster_client, retry_policy
 from faunadb.cli.export import writer
 from faunadb.cli.export.writer import ExportFailed
 from faunadb.fql.schema_api import endpoints
@@ -281,7 +281,7 @@ def test_unsafe_names_stay_inside_the_destination(
 
 @pytest.mark.usefixtures("small_pages")
 def test_temporary_failures_are_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cluster_client, "BACKOFF_S", 0)
+    monkeypatch.setattr(retry_policy, "BACKOFF_S", 0.001)
     store = database("collection A {}", "Array.sequence(0, 5).forEach(_ => A.create({}))")
 
     def fail(number: int) -> httpx.Response | None:

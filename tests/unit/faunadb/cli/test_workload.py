@@ -139,7 +139,7 @@ def test_attempts_are_sent_at_the_times_of_the_python_client(members: int, seed:
 
         async def attempt(*_: object) -> None:
             if (status := respond()) != 200:
-                raise QueryFailed(status, {}, "1")
+                raise QueryFailed(status, {}, 1.0)
 
         async def python_query() -> None:
             steps = execute_query(Call("", b"", {}, 100, 1), directory, now_s, lambda: 0.5)

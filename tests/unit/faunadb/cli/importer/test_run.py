@@ -7,7 +7,7 @@ import stat
 import httpx
 import pytest
 
-from faunadb.cli import cluster_client
+from faunadb.cli import retry_policy
 from faunadb.cli.importer import run, target
 from faunadb.fql.importing import batches
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -20,7 +20,7 @@ UNAVAILABLE = {"error": {"code": "time_out", "message": "No leader is reachable.
 def small_batches(monkeypatch):
     monkeypatch.setattr(run, "RECORDS_MAX", 3)
     monkeypatch.setattr(target, "COUNTED_PER_QUERY", 4)
-    monkeypatch.setattr(cluster_client, "BACKOFF_S", 0.001)
+    monkeypatch.setattr(retry_policy, "BACKOFF_S", 0.001)
 
 
 def numbers(importer):

@@ -1,0 +1,1 @@
+../../../clients/python/fauna_client/retry_policy.py
