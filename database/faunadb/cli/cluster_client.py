@@ -30,9 +30,7 @@ from faunadb.cli.retry_policy import (
 )
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
-FAILOVER_TIMEOUT = httpx.Timeout(
-    RESPONSE_TIMEOUT_S, connect=2.0
-)  # A listed member may be unroutable.
+PROBE_TIMEOUT_S = 3.0
 _Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
@@ -55,6 +53,43 @@ def decode_response(response: httpx.Response, result: type[_Result]) -> _Result:
         return msgspec.json.decode(response.content, type=result)
     except msgspec.DecodeError as error:
         raise RequestFailed(f"the response is not that of a database: {error}") from None
+
+
+class _Member(msgspec.Struct):
+    endpoint: str
+
+
+class _Cluster(msgspec.Struct):
+    cluster_id: str
+    time_us: int
+    members: list[_Member]
+
+
+def discover(connection: Connection, *, members: bool) -> tuple[list[str], int]:
+    """Return the usable endpoints, and the cluster's time minus the local time in microseconds.
+
+    With `members`, the members that respond follow the connection's own endpoint. The cluster lists
+    them only for a secret of the root database. Nothing depends on this succeeding.
+    """
+
+    def describe(endpoint: str) -> _Cluster | None:
+        with suppress(httpx.HTTPError, httpx.InvalidURL, msgspec.DecodeError):
+            response = http.get(f"{endpoint}/cluster/1", timeout=PROBE_TIMEOUT_S)
+            return msgspec.json.decode(response.content, type=_Cluster)
+        return None
+
+    endpoints = [connection.endpoint]
+    with connection.in_database(()).client() as http:
+        if (cluster := describe(connection.endpoint)) is None:
+            return endpoints, 0
+        clock_offset_us = cluster.time_us - time.time_ns() // 1000
+        scheme = connection.endpoint.partition(":")[0]
+        for endpoint in (each.endpoint for each in cluster.members if members):
+            if endpoint not in endpoints and endpoint.startswith(f"{scheme}:"):
+                other = describe(endpoint)
+                if other is not None and other.cluster_id == cluster.cluster_id:
+                    endpoints.append(endpoint)
+    return endpoints, clock_offset_us
 
 
 class ClusterClient:
@@ -95,17 +130,9 @@ class ClusterClient:
         self._http.close()
 
     def discover_members(self) -> None:
-        """Learn the endpoints of the other members. Nothing depends on this succeeding."""
-        if self._connection.is_forwarded:
-            return  # The members are reachable only through the tunnel, which fails over by itself.
-        headers = {"authorization": f"Bearer {self._connection.secret}"}
-        with suppress(httpx.HTTPError, ValueError, LookupError, TypeError):
-            members = self._http.get("/cluster/1", headers=headers).json()["members"]
-            scheme = self._connection.endpoint.partition(":")[0]
-            found = [each["endpoint"] for each in members]
-            usable = [each for each in found if each.startswith(f"{scheme}:")]
-            if len(usable) > 1:  # A lone member in a container lists an address of this machine.
-                self._endpoints = list(dict.fromkeys([*self._endpoints, *usable]))
+        """Learn the other members, unless a tunnel is in use, which fails over by itself."""
+        if not self._connection.is_forwarded:
+            self._endpoints, _ = discover(self._connection, members=True)
 
     def query(self, text: str, arguments: dict[str, Any]) -> dict[str, Any]:
         """Return the whole response to a query, with its data in the simple format."""
@@ -137,12 +164,9 @@ class ClusterClient:
             if pause_s:
                 continue
             endpoint = next(each for each in endpoints if each not in attempts.tried)
-            timeout = (
-                self._http.timeout if endpoint == self._connection.endpoint else FAILOVER_TIMEOUT
-            )
             try:
                 response = self._http.request(
-                    method, endpoint + path, content=next(bodies), headers=headers, timeout=timeout
+                    method, endpoint + path, content=next(bodies), headers=headers
                 )
             except httpx.HTTPError as error:
                 reason = replace(self._connection, endpoint=endpoint).describe_failure(error)

@@ -18,6 +18,7 @@ import aiohttp
 import msgspec
 
 from faunadb.api.responses import LEADER_WEIGHT_HEADER
+from faunadb.cli import cluster_client
 from faunadb.cli.connection import Connection
 from faunadb.cli.retry_policy import (
     FINAL_CODES,
@@ -72,16 +73,6 @@ class QueryFailed(Exception):
         super().__init__(f"{self.code}: {response.get('summary') or details.get('message')}")
 
 
-class _Member(msgspec.Struct):
-    endpoint: str
-
-
-class _Cluster(msgspec.Struct):
-    cluster_id: str
-    time_us: int
-    members: list[_Member]
-
-
 class Client:
     """A pool of connections. `retries` counts the repeated attempts by their error code."""
 
@@ -90,33 +81,18 @@ class Client:
         self.retries = Counter[str]()
         self.on_retry: Callable[[QueryFailed], None] = lambda _: None
         self.endpoints = deque([endpoint])
+        self.clock_offset_us = 0  # the cluster's time minus the local time, for request IDs
         self._session = session
         self._secret = secret
         self._avoided_until_s: dict[str, float] = {}
         self._weights: dict[str, tuple[float, float]] = {}  # each with the time of its expiry
-        self._clock_offset_us = 0
         self._jitter = Random().random
         self._budget_of = budgets_by_secret()
-
-    async def discover(self, secret: str, *, members: bool) -> None:
-        """Learn the cluster's time for request IDs, and optionally its reachable members.
-
-        The cluster lists its members only for a `secret` of the root database.
-        """
-        first = self.endpoints[0]
-        if (cluster := await self._describe(first, secret)) is None:
-            return
-        self._clock_offset_us = cluster.time_us - time.time_ns() // 1000
-        for endpoint in (each.endpoint for each in cluster.members if members):
-            if endpoint != first and endpoint.partition(":")[0] == first.partition(":")[0]:
-                other = await self._describe(endpoint, secret)
-                if other is not None and other.cluster_id == cluster.cluster_id:
-                    self.endpoints.append(endpoint)
 
     async def query(self, text: str, arguments: Mapping[str, Any], secret: str | None) -> Any:
         """Return a query's result. A `secret` of None is the client's. Raises `QueryFailed`."""
         body = msgspec.json.encode({"query": text, "arguments": arguments})
-        now_us = time.time_ns() // 1000 + self._clock_offset_us
+        now_us = time.time_ns() // 1000 + self.clock_offset_us
         headers = self._headers(secret)
         headers["x-fauna-request-id"] = f"{now_us}-{secrets.token_hex(16)}"
         return await self._send(body, headers, self._budget_of(hash(secret)))
@@ -188,16 +164,6 @@ class Client:
             raise QueryFailed(response.status, content, read_retry_after_s(response.headers))
         return content["data"]
 
-    async def _describe(self, endpoint: str, secret: str) -> _Cluster | None:
-        with suppress(*_TRANSPORT_ERRORS):
-            async with self._session.get(
-                f"{endpoint}/cluster/1",
-                headers=self._headers(secret),
-                timeout=aiohttp.ClientTimeout(CONNECT_S),
-            ) as response:
-                return msgspec.json.decode(await response.read(), type=_Cluster)
-        return None
-
     def _headers(self, secret: str | None) -> dict[str, str]:
         return {
             "authorization": f"Bearer {self._secret if secret is None else secret}",
@@ -230,5 +196,8 @@ async def open_client(
         connector=connector, cookie_jar=aiohttp.DummyCookieJar()
     ) as session:
         client = Client(session, connection.endpoint, secret)
-        await client.discover(connection.secret, members=discover)
+        endpoints, client.clock_offset_us = await asyncio.to_thread(
+            cluster_client.discover, connection, members=discover
+        )
+        client.endpoints = deque(endpoints)
         yield client

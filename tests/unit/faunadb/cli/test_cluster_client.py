@@ -1,14 +1,20 @@
 """The failover of a command's requests, and the errors after which it does not repeat them."""
 
 from contextlib import closing
+from unittest.mock import patch
 
 import httpx
 import pytest
 
-from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused
+from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused, discover
 from faunadb.cli.connection import Connection
 from faunadb.errors import TooManyWrongPasswords
 from support.http_server import query_body, running_server
+
+
+def cluster_of(*endpoints: str, cluster_id: str = "ours") -> httpx.Response:
+    members = [{"endpoint": each} for each in endpoints]
+    return httpx.Response(200, json={"cluster_id": cluster_id, "time_us": 1, "members": members})
 
 
 def scripted_client(statuses: list[int], patience_s: float = 60) -> tuple[ClusterClient, list[str]]:
@@ -16,16 +22,27 @@ def scripted_client(statuses: list[int], patience_s: float = 60) -> tuple[Cluste
     hosts: list[str] = []
 
     def respond(request: httpx.Request) -> httpx.Response:
-        if request.url.path == "/cluster/1":
-            members = [{"endpoint": f"http://{name}"} for name in "abc"]
-            return httpx.Response(200, json={"members": members})
         hosts.append(request.url.host)
         return httpx.Response(statuses.pop(0), headers={"retry-after": "60"})
 
     client = ClusterClient(Connection("http://a", "secret"), patience_s)
-    client._http = httpx.Client(base_url="http://a", transport=httpx.MockTransport(respond))
-    client.discover_members()
+    client._http = httpx.Client(transport=httpx.MockTransport(respond))
+    client._endpoints += ["http://b", "http://c"]
     return client, hosts
+
+
+def test_discovery_keeps_only_the_members_of_the_same_cluster_that_respond() -> None:
+    def respond(request: httpx.Request) -> httpx.Response:
+        if request.url.host == "down":
+            raise httpx.ConnectError("refused")
+        if request.url.host == "foreign":
+            return cluster_of(cluster_id="theirs")
+        return cluster_of("http://plain", *map("https://{}".format, ("b", "a", "down", "foreign")))
+
+    with patch.object(httpx.HTTPTransport, "handle_request", side_effect=respond):
+        endpoints, _ = discover(Connection("https://a", "secret"), members=True)
+
+    assert ["https://a", "https://b"] == endpoints
 
 
 @pytest.mark.parametrize(
