@@ -4,10 +4,12 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
+from faunadb.cli.connection import Connection
+from faunadb.cli.schema.client import SchemaClient
 from support.process.cluster import (
     DIE_WITH_PARENT,
     PROGRAM,
@@ -108,6 +110,22 @@ def test_bulk_change_applies_once_although_the_leader_and_the_command_are_killed
     assert "Resuming the run" in output
     assert f"Updated {DOCUMENTS:,} of {DOCUMENTS:,} documents" in output
     assert DOCUMENTS == child.query("A.where(.n == 1).count()")
+
+
+@pytest.mark.extended
+def test_schema_push_survives_a_killed_leader(shared_cluster: Cluster) -> None:
+    leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
+    leader.query('Database.create({ name: "pushed" })')
+    connection = Connection(follower.address.endpoint, SECRET, ("pushed",))
+    files = {"main.fsl": "collection A {}"}
+
+    with closing(SchemaClient(connection, TIMEOUT_S)) as client:
+        version = client.files(staged=False).version
+        leader.kill()
+        client.update(files, version, staged=False)
+        assert files == client.files(staged=False).contents
+    leader.start()
+    shared_cluster.wait_for_catch_up()
 
 
 @pytest.mark.extended
