@@ -1,8 +1,9 @@
 """Requests to a cluster that are repeated through failovers, for commands such as `import`.
 
-Note: every request must be safe to repeat.
+Note: the requests have no request ID, so each must be safe to repeat.
 """
 
+import math
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -11,6 +12,7 @@ from copy import copy
 from dataclasses import replace
 from http import HTTPStatus
 from itertools import repeat
+from random import SystemRandom
 from typing import Any, Self, TypeVar
 
 import click
@@ -18,11 +20,17 @@ import httpx
 import msgspec
 
 from faunadb.cli.connection import Connection
+from faunadb.cli.retry_policy import (
+    FINAL_CODES,
+    NO_RESPONSE,
+    RETRIED_STATUSES,
+    Attempts,
+    RetryBudget,
+    read_retry_after_s,
+)
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
-BACKOFF_S = 0.05
-BACKOFF_MAX_S = 2.0
-_FINAL_CODES = ("query_cancelled", "too_many_wrong_passwords")
+PROBE_TIMEOUT_S = 3.0
 _Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
@@ -47,6 +55,43 @@ def decode_response(response: httpx.Response, result: type[_Result]) -> _Result:
         raise RequestFailed(f"the response is not that of a database: {error}") from None
 
 
+class _Member(msgspec.Struct):
+    endpoint: str
+
+
+class _Cluster(msgspec.Struct):
+    cluster_id: str
+    time_us: int
+    members: list[_Member]
+
+
+def discover(connection: Connection, *, members: bool) -> tuple[list[str], int]:
+    """Return the usable endpoints, and the cluster's time minus the local time in microseconds.
+
+    With `members`, the members that respond follow the connection's own endpoint. The cluster lists
+    them only for a secret of the root database. Nothing depends on this succeeding.
+    """
+
+    def describe(endpoint: str) -> _Cluster | None:
+        with suppress(httpx.HTTPError, httpx.InvalidURL, msgspec.DecodeError):
+            response = http.get(f"{endpoint}/cluster/1", timeout=PROBE_TIMEOUT_S)
+            return msgspec.json.decode(response.content, type=_Cluster)
+        return None
+
+    endpoints = [connection.endpoint]
+    with connection.in_database(()).client() as http:
+        if (cluster := describe(connection.endpoint)) is None:
+            return endpoints, 0
+        clock_offset_us = cluster.time_us - time.time_ns() // 1000
+        scheme = connection.endpoint.partition(":")[0]
+        for endpoint in (each.endpoint for each in cluster.members if members):
+            if endpoint not in endpoints and endpoint.startswith(f"{scheme}:"):
+                other = describe(endpoint)
+                if other is not None and other.cluster_id == cluster.cluster_id:
+                    endpoints.append(endpoint)
+    return endpoints, clock_offset_us
+
+
 class ClusterClient:
     """One database of a cluster. Its methods may be called from several threads.
 
@@ -55,7 +100,7 @@ class ClusterClient:
     """
 
     advice = "Run the same command again."
-    retried_statuses = frozenset({409, 429, 440, 502, 503, 504})
+    retried_statuses = RETRIED_STATUSES | {440}
     retried_codes = frozenset[str]()
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
@@ -63,7 +108,7 @@ class ClusterClient:
         self._patience_s = patience_s
         self._endpoints = [connection.endpoint]
         self._http = connection.client(RESPONSE_TIMEOUT_S)
-        self._lock = threading.Lock()
+        self._budget = RetryBudget()
         self._stopped = threading.Event()
         self._has_responded = False
 
@@ -85,17 +130,9 @@ class ClusterClient:
         self._http.close()
 
     def discover_members(self) -> None:
-        """Learn the endpoints of the other members. Nothing depends on this succeeding."""
-        if self._connection.is_forwarded:
-            return  # The members are reachable only through the tunnel, which fails over by itself.
-        headers = {"authorization": f"Bearer {self._connection.secret}"}
-        with suppress(httpx.HTTPError, ValueError, LookupError, TypeError):
-            members = self._http.get("/cluster/1", headers=headers).json()["members"]
-            scheme = self._connection.endpoint.partition(":")[0]
-            found = [each["endpoint"] for each in members]
-            usable = [each for each in found if each.startswith(f"{scheme}:")]
-            if len(usable) > 1:  # A lone member in a container lists an address of this machine.
-                self._endpoints = list(dict.fromkeys([*self._endpoints, *usable]))
+        """Learn the other members, unless a tunnel is in use, which fails over by itself."""
+        if not self._connection.is_forwarded:
+            self._endpoints, _ = discover(self._connection, members=True)
 
     def query(self, text: str, arguments: dict[str, Any]) -> dict[str, Any]:
         """Return the whole response to a query, with its data in the simple format."""
@@ -114,35 +151,40 @@ class ClusterClient:
         self, method: str, path: str, body: Body, headers: Mapping[str, str]
     ) -> httpx.Response:
         """Return a successful response. Raises `RequestFailed`."""
-        give_up_s = None
-        backoff_s = BACKOFF_S
         bodies = repeat(body) if isinstance(body, bytes) else body
         headers = {"authorization": f"Bearer {self._connection.scoped_secret}", **headers}
-        while True:
-            connection = replace(self._connection, endpoint=self._endpoints[0])
+        attempts = Attempts(self._budget, time.monotonic, SystemRandom().random)
+        give_up_s = math.inf
+        reason = ""
+        while (remaining_s := give_up_s - time.monotonic()) > 0:
+            endpoints = self._endpoints.copy()
+            pause_s = attempts.pause_s(endpoints)
+            if reason and self._stopped.wait(min(pause_s, remaining_s)):
+                break
+            if pause_s:
+                continue
+            endpoint = next(each for each in endpoints if each not in attempts.tried)
             try:
                 response = self._http.request(
-                    method, connection.endpoint + path, content=next(bodies), headers=headers
+                    method, endpoint + path, content=next(bodies), headers=headers
                 )
             except httpx.HTTPError as error:
-                reason = connection.describe_failure(error)
+                reason = replace(self._connection, endpoint=endpoint).describe_failure(error)
                 if not self._has_responded:
                     raise RequestFailed(reason) from None
-                self._fail_over(connection)
+                attempts.record_failure(endpoint, NO_RESPONSE)
             else:
                 self._has_responded = True
                 if response.is_success:
+                    attempts.record_success()
                     return response
                 reason = self._retry_reason(response)
-                if response.status_code == HTTPStatus.SERVICE_UNAVAILABLE or (
-                    response.status_code == HTTPStatus.TOO_MANY_REQUESTS
-                    and backoff_s == BACKOFF_MAX_S
-                ):  # This member may be cut off from the others.
-                    self._fail_over(connection)
-            give_up_s = give_up_s or time.monotonic() + self._patience_s
-            if time.monotonic() >= give_up_s or self._stopped.wait(backoff_s):
-                raise RequestFailed(f"{reason} {self.advice}")
-            backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
+                retry_after_s = read_retry_after_s(response.headers)
+                attempts.record_failure(endpoint, response.status_code, retry_after_s)
+            if endpoint in attempts.tried:  # Later requests also try it last.
+                self._endpoints[:] = sorted(self._endpoints, key=endpoint.__eq__)
+            give_up_s = min(give_up_s, time.monotonic() + self._patience_s)
+        raise RequestFailed(f"{reason} {self.advice}")
 
     def _retry_reason(self, response: httpx.Response) -> str:
         """Return the message of an error that may pass. Raises `RequestRefused` for any other."""
@@ -157,15 +199,10 @@ class ClusterClient:
                 f"the server responded with HTTP {response.status_code}.",
             )
         is_transient = response.status_code in self.retried_statuses or code in self.retried_codes
-        if is_transient and code not in _FINAL_CODES:
+        if is_transient and code not in FINAL_CODES:
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()
         elif response.status_code == HTTPStatus.NOT_FOUND:
             message = "the server does not support this command; check --endpoint and its version"
         raise RequestRefused(response.status_code, code, message, summary)
-
-    def _fail_over(self, failed: Connection) -> None:
-        with self._lock:
-            if self._endpoints[0] == failed.endpoint:
-                self._endpoints[:] = [*self._endpoints[1:], failed.endpoint]

@@ -11,7 +11,6 @@ import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
-from functools import lru_cache
 from random import Random
 from typing import Any, NamedTuple
 
@@ -19,21 +18,28 @@ import aiohttp
 import msgspec
 
 from faunadb.api.responses import LEADER_WEIGHT_HEADER
+from faunadb.cli import cluster_client
 from faunadb.cli.connection import Connection
+from faunadb.cli.retry_policy import (
+    FINAL_CODES,
+    NO_RESPONSE,
+    NOT_SENT,
+    RETRIED_STATUSES,
+    RETRY_WINDOW_S,
+    Attempts,
+    RetryBudget,
+    budgets_by_secret,
+    read_retry_after_s,
+)
 from faunadb.cli.workload.connector import PacedConnector
-from faunadb.cli.workload.retries import TOKENS_PER_SUCCESS, Attempts, RetryBudget
 
 CONNECT_S = 3.0
 GRACE_S = 1.0  # for a member to report a timeout itself
 AVOID_S = 5.0  # for which an endpoint that did not respond is passed over
 WEIGHT_S = 5.0  # for which the weight of a saturated leader applies
 SILENCE_S = 15.0  # three heartbeats of a live query
-BUDGETS_MAX = 1024
-RETRY_WINDOW_S = 100.0  # The cluster deduplicates request IDs for 120 s.
-_NOT_SENT, _NO_RESPONSE = 0, 599  # in place of an HTTP status
 _TIMED_OUT = 440
-_TEMPORARY = frozenset({_NOT_SENT, 409, 429, _TIMED_OUT, 502, 503, 504, _NO_RESPONSE})
-_FINAL_CODES = ("response_not_stored", "query_cancelled", "too_many_wrong_passwords")
+_TEMPORARY = RETRIED_STATUSES | {_TIMED_OUT}
 _TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, msgspec.DecodeError)
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -52,27 +58,19 @@ class QueryFailed(Exception):
     follows, with `N` in place of each number.
     """
 
-    def __init__(self, status: int, response: Mapping[str, Any], retry_after: str = "") -> None:
+    def __init__(
+        self, status: int, response: Mapping[str, Any], retry_after_s: float = 0.0
+    ) -> None:
         self.status = status
-        self.retry_after_s = float(retry_after) if retry_after.isdecimal() else 0.0
+        self.retry_after_s = retry_after_s
         error = response.get("error")
         details = error if isinstance(error, dict) else {}  # A proxy has its own format.
         self.code: str = details.get("code", f"http_{status}")
-        self.is_temporary = status in _TEMPORARY and self.code not in _FINAL_CODES
+        self.is_temporary = status in _TEMPORARY and self.code not in FINAL_CODES
         self.maybe_applied = status >= 500
         cause = re.sub(r"\d[\d.,]*", "N", str(details.get("message", "")).partition(". ")[0])
         self.reason = f"{self.code}: {cause}" if cause and self.is_temporary else self.code
         super().__init__(f"{self.code}: {response.get('summary') or details.get('message')}")
-
-
-class _Member(msgspec.Struct):
-    endpoint: str
-
-
-class _Cluster(msgspec.Struct):
-    cluster_id: str
-    time_us: int
-    members: list[_Member]
 
 
 class Client:
@@ -83,36 +81,21 @@ class Client:
         self.retries = Counter[str]()
         self.on_retry: Callable[[QueryFailed], None] = lambda _: None
         self.endpoints = deque([endpoint])
+        self.clock_offset_us = 0  # the cluster's time minus the local time, for request IDs
         self._session = session
         self._secret = secret
         self._avoided_until_s: dict[str, float] = {}
         self._weights: dict[str, tuple[float, float]] = {}  # each with the time of its expiry
-        self._clock_offset_us = 0
         self._jitter = Random().random
-        self._budget_of = lru_cache(BUDGETS_MAX)(lambda _secret: RetryBudget())
-
-    async def discover(self, secret: str, *, members: bool) -> None:
-        """Learn the cluster's time for request IDs, and optionally its reachable members.
-
-        The cluster lists its members only for a `secret` of the root database.
-        """
-        first = self.endpoints[0]
-        if (cluster := await self._describe(first, secret)) is None:
-            return
-        self._clock_offset_us = cluster.time_us - time.time_ns() // 1000
-        for endpoint in (each.endpoint for each in cluster.members if members):
-            if endpoint != first and endpoint.partition(":")[0] == first.partition(":")[0]:
-                other = await self._describe(endpoint, secret)
-                if other is not None and other.cluster_id == cluster.cluster_id:
-                    self.endpoints.append(endpoint)
+        self._budget_of = budgets_by_secret()
 
     async def query(self, text: str, arguments: Mapping[str, Any], secret: str | None) -> Any:
         """Return a query's result. A `secret` of None is the client's. Raises `QueryFailed`."""
         body = msgspec.json.encode({"query": text, "arguments": arguments})
-        now_us = time.time_ns() // 1000 + self._clock_offset_us
+        now_us = time.time_ns() // 1000 + self.clock_offset_us
         headers = self._headers(secret)
         headers["x-fauna-request-id"] = f"{now_us}-{secrets.token_hex(16)}"
-        return await self._send(body, headers, self._budget_of(secret))
+        return await self._send(body, headers, self._budget_of(hash(secret)))
 
     async def _send(self, body: bytes, headers: dict[str, str], budget: RetryBudget) -> Any:
         """Send attempts until one succeeds or the policy allows no more."""
@@ -126,20 +109,19 @@ class Client:
             try:
                 result = await self._attempt(endpoint, body, headers)
             except QueryFailed as error:
-                if error.is_temporary:
-                    attempts.add(endpoint, error.status, error.retry_after_s)
                 error.maybe_applied |= attempts.maybe_applied
                 tries -= 1
                 if not error.is_temporary or error.status == _TIMED_OUT or not tries:
                     raise
-                for pause_s in attempts.pauses(error.status, len(self.endpoints)):
+                attempts.record_failure(endpoint, error.status, error.retry_after_s)
+                while pause_s := attempts.pause_s(self.endpoints):
                     if now_s() + pause_s > give_up_s:
                         raise
                     await asyncio.sleep(pause_s)
                 self.retries[error.code] += 1
                 self.on_retry(error)
             else:
-                budget.add(TOKENS_PER_SUCCESS, now_s())
+                attempts.record_success()
                 return result
 
     async def subscribe(self, text: str, secret: str, on_result: Callable[[Any], None]) -> None:
@@ -151,13 +133,12 @@ class Client:
                 headers=self._headers(secret),
                 timeout=aiohttp.ClientTimeout(connect=CONNECT_S, sock_read=SILENCE_S),
             ) as response:
-                retry_after = response.headers.get("retry-after", "")
                 async for line in response.content:
                     message = _decode(line)
                     for entry in message.get("results", [message]):
                         if "error" in entry:
                             status = entry.get("status", response.status)
-                            raise QueryFailed(status, entry, retry_after)
+                            raise QueryFailed(status, entry, read_retry_after_s(response.headers))
                         if "data" in entry:
                             on_result(entry["data"])
 
@@ -173,25 +154,15 @@ class Client:
             unsent = isinstance(
                 error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError
             )
-            status, code = (_NOT_SENT, "unreachable") if unsent else (_NO_RESPONSE, "no_response")
+            status, code = (NOT_SENT, "unreachable") if unsent else (NO_RESPONSE, "no_response")
             message = f"{type(error).__name__}. {endpoint}: {str(error) or 'timed out'}"
             raise QueryFailed(status, {"error": {"code": code, "message": message}}) from None
         with suppress(KeyError, ValueError):
             weight = float(response.headers[LEADER_WEIGHT_HEADER])
             self._weights[endpoint] = weight, time.monotonic() + WEIGHT_S
         if "data" not in content:
-            raise QueryFailed(response.status, content, response.headers.get("retry-after", ""))
+            raise QueryFailed(response.status, content, read_retry_after_s(response.headers))
         return content["data"]
-
-    async def _describe(self, endpoint: str, secret: str) -> _Cluster | None:
-        with suppress(*_TRANSPORT_ERRORS):
-            async with self._session.get(
-                f"{endpoint}/cluster/1",
-                headers=self._headers(secret),
-                timeout=aiohttp.ClientTimeout(CONNECT_S),
-            ) as response:
-                return msgspec.json.decode(await response.read(), type=_Cluster)
-        return None
 
     def _headers(self, secret: str | None) -> dict[str, str]:
         return {
@@ -225,5 +196,8 @@ async def open_client(
         connector=connector, cookie_jar=aiohttp.DummyCookieJar()
     ) as session:
         client = Client(session, connection.endpoint, secret)
-        await client.discover(connection.secret, members=discover)
+        endpoints, client.clock_offset_us = await asyncio.to_thread(
+            cluster_client.discover, connection, members=discover
+        )
+        client.endpoints = deque(endpoints)
         yield client
