@@ -166,13 +166,20 @@ def _anchor(heading: str) -> str:
     return "#" + heading.lower().replace(" ", "-")
 
 
+def _short_name(option: click.Parameter, names: str, records: list[OptionHelp]) -> str:
+    """Return an option's longest name, or all `names` if several of `records` have that name."""
+    name = max(option.opts, key=len)
+    is_ambiguous = sum(name in each.split() for each, _ in records) > 1
+    return f"`{names if is_ambiguous else name}`{' (required)' * option.required}"
+
+
 def _command_section(context: click.Context, described: Described) -> Iterator[str]:
     """Yield the help of a command, in which the `described` options are only named."""
     remaining = _option_help(context)
     references = []
     for heading, records in described.items():
         omitted = [each for each, record in remaining.items() if record in records]
-        names = [f"`{remaining.pop(each)[0]}`{' (required)' * each.required}" for each in omitted]
+        names = [_short_name(each, remaining.pop(each)[0], records) for each in omitted]
         if names:
             title = "Shared options" if heading.startswith("Shared") else f"As in `{heading}`"
             references.append(f"[{title}]({_anchor(heading)}): {', '.join(names)}")
@@ -194,7 +201,11 @@ def _program(name: str, command: click.Command) -> list[click.Context]:
 def _program_sections(
     contexts: list[click.Context], originals: list[click.Context]
 ) -> Iterator[str]:
-    """Yield a program's commands. Each refers to its namesake in `originals` for equal options."""
+    """Yield a program's commands, each of which refers to related commands for equal options.
+
+    These are its namesake in `originals`, and the command whose name it extends, as
+    `backup restore-database` extends `backup restore`.
+    """
     root, *others = contexts
     shared = _shared_options(contexts)
     heading = f"Shared options of {root.command_path}"
@@ -205,10 +216,11 @@ def _program_sections(
         formatter.write_dl(shared)
         yield f"```text\n{formatter.getvalue()}```"
     namesakes = {_subcommand(each): each for each in originals}
+    by_name = {_subcommand(each): each for each in others}
     for context in others:
-        described = {heading: shared}
-        if namesake := namesakes.get(_subcommand(context)):
-            described[namesake.command_path] = list(_option_help(namesake).values())
+        described, name = {heading: shared}, _subcommand(context)
+        for related in filter(None, (namesakes.get(name), by_name.get(name.rpartition("-")[0]))):
+            described[related.command_path] = list(_option_help(related).values())
         yield from _command_section(context, described)
 
 
