@@ -53,9 +53,7 @@ def pages() -> dict[Path, str]:
         GUIDE: [
             list(_limits()),
             [("Document", "Bytes per version"), *sizes],
-            list(_bandwidth(sizing)),
             list(_times(large)),
-            list(_load(large)),
             list(_moves(_read("move-database.json"))),
             list(_restores(_read("recovery-time.json").get("runs", ()))),
             list(_verification(sizing)),
@@ -65,7 +63,11 @@ def pages() -> dict[Path, str]:
             list(_clusters(_read("two-clusters.json")["runs"])),
         ],
         OPERATOR_GUIDE: operator_report.tables(),
-        DESIGN: [[row for row in _measurements(sizing, large) if row[1]]],
+        DESIGN: [
+            [row for row in _measurements(sizing, large) if row[1]],
+            list(_load(large)),
+            list(_bandwidth(sizing)),
+        ],
     }
     return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}
 
