@@ -16,8 +16,8 @@
 
 The result file is saved after each session, in which one system is measured. A session that fails
 is recorded, and the next one starts. A run of all parts replaces the file, and a run of named parts
-replaces only those. `bench.compare.report` turns the file into `docs/explanation/performance.md`,
-which describes the method.
+replaces only those. `bench.compare.report` turns the file into `docs/explanation/performance.md`.
+`bench/README.md` describes the method.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Generator of the tables and charts in the performance page and the README from the result files.
+"""Generator of the tables and charts in the performance page, the README and the detailed results.
 
     make bench NAME=compare.report
 
@@ -36,6 +36,7 @@ from bench.compare.parts import BASELINE
 
 PAGE = results.ROOT / "docs" / "explanation" / "performance.md"
 README = results.ROOT / "README.md"
+DETAILS = results.RESULTS.with_name("README.md")  # the tables that the manual leaves out
 CHARTS = "charts"  # the folder beside the page
 SECTION = re.compile(r"(<!-- generated: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 NOT_MEASURED = "This has not been measured yet."
@@ -134,7 +135,14 @@ class Report:
             "latency": self._latency(),
             "applications": self._compared("applications", speed, APPLICATIONS, "per_second"),
             "applications-cpu": self._table(f"{cpu} per operation", APPLICATIONS, "cpu_us"),
-            "orders": self._orders(),
+            "orders": self._orders(
+                per_second="Transactions per second",
+                leader_cpu_us="CPU time of the leader, µs per transaction",
+            ),
+            "orders-cpu": self._orders(
+                cpu_us="CPU time of all servers, µs per transaction",
+                client_cpu_us="CPU time of the clients, µs per transaction",
+            ),
             "pages": self._table("Pages per second", PAGES, "per_second"),
             "pages-cpu": self._table(f"{cpu} per page", PAGES, "cpu_us"),
             "large": self._compared("large", f"{cpu} (less is better)", LARGE, "cpu_us"),
@@ -214,13 +222,7 @@ class Report:
             f"\n{MORE_CORES}"
         )
 
-    def _orders(self) -> str:
-        titles = {
-            "per_second": "Transactions per second",
-            "cpu_us": "CPU time of all servers, µs per transaction",
-            "leader_cpu_us": "CPU time of the leader, µs per transaction",
-            "client_cpu_us": "CPU time of the clients, µs per transaction",
-        }
+    def _orders(self, **titles: str) -> str:
         tables = [self._table(title, ORDERS, key) for key, title in titles.items()]
         return NOT_MEASURED if NOT_MEASURED in tables else "\n\n".join(tables)
 
@@ -285,7 +287,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     add = parser.add_argument
     add("--results", type=Path, default=results.RESULTS, help="the result file")
-    add("--preview", type=Path, metavar="FILE", help="write only the page, from any results")
+    add("--preview", type=Path, metavar="FILE", help="write only this file, from any results")
     options = parser.parse_args(arguments)
     parts = results.read(options.results)
     if not options.preview and (objections := publication.objections(parts)):
@@ -296,9 +298,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(*refused, f"Repeat them with: {operations_report.COMMAND}", sep="\n", file=sys.stderr)
         return 1
     report, page = Report(parts), options.preview or PAGE
-    page.write_text(report.page(PAGE.read_text()))
-    if not options.preview:
-        README.write_text(report.page(README.read_text()))
+    if options.preview:
+        page.write_text(report.page(f"{PAGE.read_text()}\n{DETAILS.read_text()}"))
+    else:
+        for path in PAGE, README, DETAILS:
+            path.write_text(report.page(path.read_text()))
         for old in PAGE.with_name(CHARTS).glob("*.svg"):
             old.unlink()
     for name, chart in report.charts.items():

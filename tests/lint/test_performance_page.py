@@ -53,12 +53,11 @@ def run(system: str, value: int, **fields: float) -> dict[str, Any]:
 def test_page_and_charts_are_generated_from_the_result_file(report: ModuleType) -> None:
     """If this fails, run `make bench NAME=compare.report`."""
     generated = report.Report(report.results.read(report.results.RESULTS))
-    page, charts = report.PAGE.read_text(), report.PAGE.with_name(report.CHARTS).glob("*.svg")
-    readme = report.README.read_text()
+    pages = [path.read_text() for path in (report.PAGE, report.README, report.DETAILS)]
+    charts = report.PAGE.with_name(report.CHARTS).glob("*.svg")
 
-    assert generated.page(page) == page
-    assert generated.page(readme) == readme
-    assert set(generated.sections) == {found[2] for found in report.SECTION.finditer(page + readme)}
+    assert list(map(generated.page, pages)) == pages
+    assert set(generated.sections) == {each[2] for each in report.SECTION.finditer("".join(pages))}
     assert generated.charts == {path.name: path.read_text() for path in charts}
 
 
@@ -120,7 +119,7 @@ def test_no_performance_figure_is_typed_by_hand(report: ModuleType) -> None:
     overload = importlib.import_module("bench.overload")
     results = json.loads(overload.RESULTS.read_text()) if overload.RESULTS.exists() else {}
     assert overload.page(results) == report.PAGE.read_text()
-    for path in report.README, report.PAGE:
+    for path in report.README, report.PAGE, report.DETAILS:
         lines = report.SECTION.sub("", overload.SECTION.sub("", path.read_text())).splitlines()
 
         assert [] == list(filter(FIGURE.search, lines))
