@@ -7,8 +7,8 @@
 # dependencies are wheels pinned by hash. They are a separate layer, so a code change rebuilds in
 # seconds. WORKSHOP_IMAGE is the build image and BASE_IMAGE is the runtime image. They must have
 # the same Python at the same path. The runtime image needs no shell.
-ARG WORKSHOP_IMAGE=docker.io/library/python:3.11-slim-bookworm
-ARG BASE_IMAGE=docker.io/library/python:3.11-slim-bookworm
+ARG WORKSHOP_IMAGE=docker.io/library/python:3.14-slim-trixie
+ARG BASE_IMAGE=docker.io/library/python:3.14-slim-trixie
 
 FROM ${WORKSHOP_IMAGE} AS workshop
 # Settings for a private package index. They are not stored in the final images.

@@ -30,7 +30,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the version in the product images
+          python-version: "3.14" # the version in the product images
           cache: pip
           cache-dependency-path: requirements/dev.txt
       - uses: ./.github/actions/tools

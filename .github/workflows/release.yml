@@ -35,7 +35,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the version in the product images
+          python-version: "3.14" # the version in the product images
       - name: Check the registry and the version
         run: |
           if [ -z "$REGISTRY" ]; then

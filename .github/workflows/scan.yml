@@ -37,7 +37,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the version in the product images
+          python-version: "3.14" # the version in the product images
       - run: python -m pip install 'pip-audit==2.*'
       - run: pip-audit --disable-pip --require-hashes -r requirements/${{ matrix.requirements }}.txt
 
@@ -60,7 +60,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the version in the product images
+          python-version: "3.14" # the version in the product images
       - uses: ./.github/actions/tools
         with:
           cache-name: scan

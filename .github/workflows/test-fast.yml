@@ -24,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"] # the supported range; the images have the first
+        python: ["3.11", "3.12", "3.13", "3.14"] # the supported range; the images have the last
     steps:
       - uses: actions/checkout@v5
         with:

@@ -23,7 +23,7 @@ from devcluster.images import TARGETS
 from devcluster.paths import REPOSITORY
 from devcluster.providers.kind.images import workshop_of
 from devcluster.providers.local import cgroups
-from devcluster.tool_versions import NODE, WORKSHOP
+from devcluster.tool_versions import IMAGE_PYTHON, NODE, WORKSHOP
 from devcluster.tools import ensure
 from support.k8s.apiserver import process
 from support.process.javascript import NPM
@@ -118,13 +118,14 @@ def _unpack_daemons(folder: Path, cgroup: str) -> None:
 
 
 def _prepare_base_image(folder: Path) -> None:
-    """Write the build context of the substitute. The wheels are those for Debian's Python."""
+    """Write the build context of the substitute. The wheels are those for its Python."""
     folder.mkdir()
     (folder / "Dockerfile").write_text(SUBSTITUTE)
     for name in (".npmrc", "package.json", "package-lock.json"):
         shutil.copy(REPOSITORY / "console" / name, folder)
     lists = [f"-r{REPOSITORY}/requirements/{name}.txt" for name in ("uv", "build", *TARGETS)]
-    pip = ("/usr/bin/python3", "-m", "pip", "download", "--no-deps", "--dest=wheels", *lists)
+    wheels = ("--no-deps", "--dest=wheels", "--only-binary=:all:", "--python-version", IMAGE_PYTHON)
+    pip = ("/usr/bin/python3", "-m", "pip", "download", *wheels, *lists)
     npm = (ensure(NODE), "--use-openssl-ca", NODE.folder / NPM, "ci", "--omit=dev", "--cache=npm")
     run(*pip, folder=folder, seconds_max=BUILD_SECONDS_MAX)
     run(*npm, folder=folder, seconds_max=BUILD_SECONDS_MAX)

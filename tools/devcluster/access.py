@@ -14,7 +14,7 @@ from devcluster.debian import EVERYTHING, install_advice, packages_to_request
 from devcluster.failures import CommandFailed, WaitTimeout
 from devcluster.paths import read_or_empty
 from devcluster.select_provider import CHOSEN, DOCKER_SECONDS_MAX, NAMED, Provider, docker_answers
-from devcluster.tool_versions import DEBIAN
+from devcluster.tool_versions import HOST_DEBIAN
 
 # .github/workflows/debian.yml has the reason for each option.
 CONTAINER_OPTIONS = "--privileged --cgroupns=host --init --volume /dev:/dev --volume /var/lib"
@@ -95,6 +95,6 @@ def _docker_version() -> str:
 
 def _is_supported_debian() -> bool:
     try:
-        return platform.freedesktop_os_release().get("VERSION_CODENAME") == DEBIAN
+        return platform.freedesktop_os_release().get("VERSION_CODENAME") == HOST_DEBIAN
     except OSError:
         return False

@@ -7,10 +7,12 @@ and it downloads through pip, apt, micromamba or the Go module proxy with the ca
 import contextlib
 import os
 import platform
+import shlex
 import shutil
 import sys
 import tarfile
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from devcluster.archives import Entry, layer_of, rewrite_layer, write_image
@@ -22,14 +24,13 @@ from devcluster.tool_versions import (
     ACTIONLINT_FROM_SOURCE,
     ACTIONLINT_PREBUILT,
     ARGO_CD,
-    BASE,
+    BASE_OF_DEBIAN,
+    BASE_WITH_CONDA,
     COREDNS_FROM_SOURCE,
     COREDNS_PREBUILT,
-    DEBIAN,
     GO,
     HELM_FROM_SOURCE,
     HELM_PREBUILT,
-    IMAGE_HOOKS,
     KIND,
     KSTATUS,
     KUBE_ROUTER,
@@ -45,15 +46,16 @@ from devcluster.tool_versions import (
     PAUSE,
     PROMETHEUS,
     PROMTOOL,
+    PYTHON,
+    PYTHON_OWN_LIBRARIES,
     RCLONE_FROM_SOURCE,
     RCLONE_PREBUILT,
     REDIS,
-    RUNTIME_PACKAGES,
     SYFT_FROM_SOURCE,
     SYFT_PREBUILT,
     VERSITYGW,
-    WORKSHOP,
-    WORKSHOP_PACKAGES,
+    WORKSHOP_OF_DEBIAN,
+    WORKSHOP_WITH_CONDA,
     Builder,
     Recipe,
 )
@@ -76,6 +78,10 @@ MEMBERS_LEFT_OUT = (
     "./var/log/",
     "./var/lib/apt/",
     "./var/lib/dpkg/info/",
+)
+PYTHON_FILES_LEFT_OUT = (
+    *("__pycache__", "config-3*", "idlelib", "site-packages", "test", "tkinter", "turtledemo"),
+    *("_test*", "_tkinter*"),
 )
 PASSWD = """\
 root:x:0:0:root:/root:/usr/sbin/nologin
@@ -127,6 +133,24 @@ def install_kubernetes(recipe: Recipe, folder: Path) -> None:
 def install_program(recipe: Recipe, folder: Path) -> None:
     """Install one program from conda-forge."""
     _install_from_conda_forge(recipe.ingredients, (recipe.result,), folder)
+
+
+def install_python(recipe: Recipe, folder: Path) -> None:
+    """Install Python from conda-forge, laid out as the /usr/local of an image."""
+    name = f"python{recipe.version.rpartition('.')[0]}"
+    with _conda_environment(recipe.ingredients, folder, "--relocate-prefix=/usr/local") as prefix:
+        left_out = shutil.ignore_patterns(*PYTHON_FILES_LEFT_OUT)
+        shutil.copytree(prefix / "lib" / name, folder / "lib" / name, ignore=left_out)
+        for library in PYTHON_OWN_LIBRARIES:
+            shutil.copy(prefix / "lib" / library, folder / "lib")
+        (folder / "bin").mkdir()
+        shutil.copy(prefix / "bin" / name, folder / "bin")
+    # Debug information is two thirds of these files, and every node loads the images.
+    binaries = (folder / "bin" / name, *folder.rglob("*.so"))
+    run("strip", "--strip-debug", *binaries, environment=environment())
+    (folder / "share").mkdir()
+    (folder / "share" / "zoneinfo").symlink_to("/usr/share/zoneinfo")
+    (folder / recipe.result).symlink_to(name)
 
 
 def unpack_debian_program(recipe: Recipe, folder: Path) -> None:
@@ -192,20 +216,23 @@ def build_pause(recipe: Recipe, folder: Path) -> None:
 
 def build_base(recipe: Recipe, folder: Path) -> None:
     """Create the runtime base image: libc, Python and CA certificates, with no shell or pip."""
-    _debian_image(recipe, folder, RUNTIME_PACKAGES, BASE_IMAGE)
+    _debian_image(recipe, folder, BASE_IMAGE)
 
 
 def build_workshop(recipe: Recipe, folder: Path) -> None:
     """Create the build image, which adds a shell and pip to the runtime base image."""
-    _debian_image(recipe, folder, WORKSHOP_PACKAGES, WORKSHOP_IMAGE)
+    _debian_image(recipe, folder, WORKSHOP_IMAGE)
 
 
 BUILDERS: dict[Recipe, Builder] = {
     GO: build_from_wheel,
     NODE: build_from_wheel,
     PAUSE: build_pause,
-    BASE: build_base,
-    WORKSHOP: build_workshop,
+    PYTHON: install_python,
+    BASE_WITH_CONDA: build_base,
+    BASE_OF_DEBIAN: build_base,
+    WORKSHOP_WITH_CONDA: build_workshop,
+    WORKSHOP_OF_DEBIAN: build_workshop,
     COREDNS_FROM_SOURCE: build_go_program,
     COREDNS_PREBUILT: install_program,
     KUBERNETES_FROM_SOURCE: build_kube_local,
@@ -249,17 +276,24 @@ def _install_from_conda_forge(
 
     The programs are written in Go, except for Redis, which then uses the system's OpenSSL 3.
     """
+    with _conda_environment(packages, folder) as prefix:
+        for name in programs:
+            (prefix / "bin" / name).rename(folder / name)
+
+
+@contextlib.contextmanager
+def _conda_environment(packages: tuple[str, ...], folder: Path, *options: str) -> Iterator[Path]:
+    """Yield the prefix of a temporary environment with `packages`, inside `folder`."""
     work = folder / "conda"
     run(
         shutil.which("micromamba") or "micromamba",
         *("create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"),
-        *("--root-prefix", work, "--prefix", work / "env"),
+        *("--root-prefix", work, "--prefix", work / "env", *options),
         *packages,
         environment={**environment(), "CONDA_PKGS_DIRS": str(work / "packages")},
         seconds_max=BUILD_SECONDS_MAX,
     )
-    for name in programs:
-        (work / "env" / "bin" / name).rename(folder / name)
+    yield work / "env"
     shutil.rmtree(work)
 
 
@@ -305,25 +339,27 @@ def _go_unlocked(arguments: tuple[str | Path, ...], folder: Path, programs: Path
     )
 
 
-def _debian_image(recipe: Recipe, folder: Path, packages: tuple[str, ...], name: str) -> None:
+def _debian_image(recipe: Recipe, folder: Path, name: str) -> None:
     """Unpack Debian packages into an image without running their install scripts.
 
     The scripts need a shell and Perl. The user accounts and the CA bundle that they would create
-    are added directly.
+    are added directly. The folder of each recipe that the image needs is copied into /usr/local.
     """
+    *hooks, packages = recipe.ingredients
+    copies = [f'cp -a {shlex.quote(str(need.folder))}/. "$1/usr/local"' for need in recipe.needs]
     unpacked = folder / "unpacked.tar"
     run(
         "mmdebstrap",
         "--quiet",
         "--mode=root",
         "--variant=extract",
-        *(f"--extract-hook={hook}" for hook in IMAGE_HOOKS),
-        f"--include={','.join(packages)}",
+        *(f"--extract-hook={hook}" for hook in (*copies, *hooks)),
+        f"--include={packages}",
         *(f"--dpkgopt=path-exclude=/usr/share/{part}/*" for part in PACKAGE_FILES_LEFT_OUT),
         "--dpkgopt=path-exclude=/usr/share/zoneinfo/right/*",
         "--dpkgopt=path-exclude=/usr/lib/*/gconv/*",
-        "--dpkgopt=path-exclude=/usr/lib/python3.11/test/*",
-        DEBIAN,
+        "--dpkgopt=path-exclude=/usr/lib/python3*/test/*",
+        recipe.version,
         unpacked,
         environment=environment(),
         seconds_max=BUILD_SECONDS_MAX,

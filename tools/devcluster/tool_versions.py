@@ -29,7 +29,7 @@ KUBERNETES_PROGRAMS = (
     "kubectl",
     "kubelet",
 )
-DEBIAN = "bookworm"
+HOST_DEBIAN = "bookworm"  # of a machine that runs the local provider
 KUBERNETES_LINKER_FLAGS = " ".join(
     (
         "-s -w",
@@ -189,14 +189,21 @@ PREBUILT = {
 }
 
 
+def can_use_conda_forge() -> bool:
+    """Return whether this machine can install the pinned packages of conda-forge.
+
+    That needs `micromamba` on the PATH and x86-64 Linux, the platform that has all of them.
+    """
+    supported = (platform.system(), platform.machine()) == ("Linux", "x86_64")
+    return supported and shutil.which("micromamba") is not None
+
+
 def preferred(from_source: Recipe) -> Recipe:
     """Return the prebuilt equivalent of a recipe if this machine can install it.
 
-    That needs `micromamba` on the PATH and x86-64 Linux, the platform for which conda-forge has
-    all the pinned versions. Otherwise the program is compiled from Go modules.
+    Otherwise the program is compiled from Go modules.
     """
-    supported = (platform.system(), platform.machine()) == ("Linux", "x86_64")
-    return PREBUILT[from_source] if supported and shutil.which("micromamba") else from_source
+    return PREBUILT[from_source] if can_use_conda_forge() else from_source
 
 
 KUBERNETES = preferred(KUBERNETES_FROM_SOURCE)  # its folder holds KUBERNETES_PROGRAMS
@@ -244,7 +251,7 @@ KUBE_ROUTER = Recipe(  # only its network policy controller
 # The two come from different sources: Debian's server cannot discover pods, and conda-forge has no
 # promtool. promtool is part of `prometheus` in Debian 12, and a package of its own after that.
 PROMETHEUS = Recipe("prometheus", "2.34.0", ("prometheus=2.34.0",), result="prometheus")
-PROMTOOL = Recipe("promtool", DEBIAN, ("prometheus=2.42.0*", "promtool"), result="promtool")
+PROMTOOL = Recipe("promtool", HOST_DEBIAN, ("prometheus=2.42.0*", "promtool"), result="promtool")
 # One program is the client and every server of Argo CD. It calls the other two.
 ARGO_CD = Recipe("argocd", "3.4.3", ("argocd-cli=3.4.3",), result="argocd")
 KUSTOMIZE = Recipe("kustomize", "5.8.1", ("kustomize=5.8.1",), result="kustomize")
@@ -264,16 +271,28 @@ PAUSE = Recipe(
     sources=(PACKAGE / "kubelocal" / "pause.c",),
     result="pause",
 )
-RUNTIME_PACKAGES = (
+
+# The base images, which stand in for the Dockerfile's without Docker. Debian 13 has Python 3.13, so
+# the Dockerfile's Python comes from conda-forge if this machine can install from there.
+IMAGE_DEBIAN = "trixie"
+IMAGE_PYTHON = "3.14" if can_use_conda_forge() else "3.13"
+PYTHON = Recipe(  # its folder becomes the /usr/local of an image
+    "python", "3.14.8", ("python=3.14.8=*_cp314",), result="bin/python3"
+)
+SYSTEM_PACKAGES = (
     "base-files",
     "ca-certificates",
-    "libpython3-stdlib",
     "libstdc++6",  # for greenlet, and for Node.js, which builds the web console
     "netbase",
-    "python3-minimal",
     "tzdata",
 )
-WORKSHOP_PACKAGES = (*RUNTIME_PACKAGES, "coreutils", "dash", "python3-venv")
+SHELL_PACKAGES = ("coreutils", "dash")
+# PYTHON uses Debian's libraries, as Docker's Python does, unless they are absent or too old.
+PYTHON_LIBRARY_PACKAGES = (
+    *("libbz2-1.0", "liblzma5", "libncursesw6", "libreadline8t64", "libsqlite3-0"),
+    *("libssl3t64", "libuuid1", "libzstd1", "zlib1g"),
+)
+PYTHON_OWN_LIBRARIES = ("libexpat.so.1", "libffi.so.8", "libmpdec.so.4")
 # Records the packages as distroless images do, so that an SBOM or a scanner can list them.
 RECORD_PACKAGES = (
     'cd "$1" && mkdir -p var/lib/dpkg/status.d && for deb in var/cache/apt/archives/*.deb; do '
@@ -282,11 +301,21 @@ RECORD_PACKAGES = (
 # Debian's install script would do this. Without it, every process in a pod compiles the standard
 # library again. The bytecode is not validated, because the image resets all modification times.
 COMPILE_LIBRARY = (
-    'chroot "$1" /usr/bin/python3 -m compileall -q --invalidation-mode unchecked-hash'
-    " /usr/lib/python3.11"
+    'chroot "$1" python3 -B -m compileall -q --invalidation-mode unchecked-hash'
+    """ "$(chroot "$1" python3 -B -c 'import os; print(os.path.dirname(os.__file__))')\""""
 )
 IMAGE_HOOKS = (RECORD_PACKAGES, COMPILE_LIBRARY)
-BASE = Recipe("base", DEBIAN, ("runtime", *IMAGE_HOOKS, *RUNTIME_PACKAGES), result="image.tar")
-WORKSHOP = Recipe(
-    "workshop", DEBIAN, ("build", *IMAGE_HOOKS, *WORKSHOP_PACKAGES), result="image.tar"
-)
+
+
+def _image(name: str, packages: tuple[str, ...], needs: tuple[Recipe, ...] = ()) -> Recipe:
+    """Return the recipe of a base image. Its ingredients are the hooks and a list of packages."""
+    ingredients = (*IMAGE_HOOKS, ",".join((*SYSTEM_PACKAGES, *packages)))
+    return Recipe(name, IMAGE_DEBIAN, ingredients, needs=needs, result="image.tar")
+
+
+BASE_WITH_CONDA = _image("base", PYTHON_LIBRARY_PACKAGES, (PYTHON,))
+WORKSHOP_WITH_CONDA = _image("workshop", (*PYTHON_LIBRARY_PACKAGES, *SHELL_PACKAGES), (PYTHON,))
+BASE_OF_DEBIAN = _image("base-debian", ("libpython3-stdlib", "python3-minimal"))
+WORKSHOP_OF_DEBIAN = _image("workshop-debian", ("python3-venv", *SHELL_PACKAGES))
+BASE = BASE_WITH_CONDA if can_use_conda_forge() else BASE_OF_DEBIAN
+WORKSHOP = WORKSHOP_WITH_CONDA if can_use_conda_forge() else WORKSHOP_OF_DEBIAN
