@@ -6,6 +6,7 @@ import re
 import shutil
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,7 @@ from devcluster.commands import run, wait_for
 from devcluster.deploy import Database, exists
 from devcluster.failures import CommandFailed
 from devcluster.paths import REPOSITORY
-from devcluster.tool_versions import HELM, KUBECONFORM, KUBERNETES_VERSION
+from devcluster.tool_versions import HELM, HELM_3, KUBECONFORM, KUBERNETES_VERSION, Recipe
 from devcluster.tools import ensure, program
 from fauna_operator.manager.leader_election import LeaseTimings
 from kind_test_helpers.faults import Faults
@@ -68,8 +69,9 @@ def rendered(*settings: str) -> str:
 
 @pytest.mark.extended
 @pytest.mark.alone  # Its Helm release owns the CRDs.
-def test_crds_are_upgraded_and_survive_uninstall(
-    kubernetes: Cluster, namespace: str, tmp_path: Path
+@pytest.mark.parametrize("installer", [HELM, HELM_3], ids=["helm-4", "helm-3"])
+def test_crds_are_upgraded_by_helm_4_and_survive_uninstall(
+    kubernetes: Cluster, namespace: str, tmp_path: Path, installer: Recipe
 ) -> None:
     """An uninstall also leaves existing FaunaClusters in place."""
     older = tmp_path / "older"
@@ -79,27 +81,33 @@ def test_crds_are_upgraded_and_survive_uninstall(
     printer_columns = crd["spec"]["versions"][0]["additionalPrinterColumns"]
     printer_columns[:] = [column for column in printer_columns if column["name"] != "Reason"]
     crd_file.write_text(yaml.safe_dump(crd))
-    release = Release(kubernetes, namespace, tmp_path)
+    release = Release(kubernetes, namespace, tmp_path, ensure(HELM))
     database = Database(kubernetes, namespace)
     try:
-        notes = release.upgrade(chart=older)
+        notes = replace(release, helm_program=ensure(installer)).upgrade(chart=older)
         assert f"watches {namespace}." in notes
         assert "Reason" not in columns(kubernetes)
         database.create(deploy.manifest(kubernetes, paused=True))
         before = database.resource()["metadata"]["uid"]
 
-        release.upgrade()
+        release.upgrade("replicas=1")
         assert "Reason" in columns(kubernetes)
+        assert await_leader(release) in release.pods()
 
         release.uninstall()
         assert "Reason" in columns(kubernetes)
         assert before == database.resource()["metadata"]["uid"]
         deployments = f"/apis/apps/v1/namespaces/{namespace}/deployments"
         assert [] == kubernetes.api.items(deployments)
-        release.upgrade()  # a reinstall keeps the existing resources
+
+        release.upgrade(chart=older)  # a reinstall keeps the resources and changes the CRDs
+        assert "Reason" not in columns(kubernetes)
         assert before == database.resource()["metadata"]["uid"]
+        release.upgrade()
+        assert "Reason" in columns(kubernetes)
     finally:
         release.clean_up()
+        deploy.install_crds(kubernetes)
 
 
 @pytest.mark.alone  # Only one Helm release at a time can own the CRDs.

@@ -39,9 +39,12 @@ SERVER_SIDE = ("apply", "--server-side", "--force-conflicts", "-f", "-")
 
 
 def install_crds(cluster: Cluster, folder: Path = REPOSITORY / "crds") -> None:
-    """Apply the CRDs in `folder`, and wait until the API server serves them."""
+    """Apply the CRDs in `folder`, and wait until the API server serves them.
+
+    The field manager is Helm's, because Helm 4 refuses to change a field that another one has set.
+    """
     files = ("-f", str(folder))
-    cluster.kubectl("apply", "--server-side", "--force-conflicts", *files)
+    cluster.kubectl("apply", "--server-side", "--force-conflicts", "--field-manager=helm", *files)
     cluster.kubectl("wait", "--for=condition=Established", "--timeout=110s", *files)
 
 

@@ -156,9 +156,13 @@ COREDNS_FROM_SOURCE = Recipe(
 )
 COREDNS_PREBUILT = Recipe("coredns-prebuilt", "1.8.4", ("coredns=1.8.4",), result="coredns")
 HELM_FROM_SOURCE = Recipe(
-    "helm", "3.22.1", ("helm.sh/helm/v3/cmd/helm@v3.22.1",), needs=(GO,), result="helm"
+    "helm", "4.3.3", ("helm.sh/helm/v4/cmd/helm@v4.3.3",), needs=(GO,), result="helm"
 )
-HELM_PREBUILT = Recipe("helm-prebuilt", "3.19.0", ("kubernetes-helm=3.19.0",), result="helm")
+HELM_PREBUILT = Recipe("helm-prebuilt", "4.2.0", ("kubernetes-helm=4.2.0",), result="helm")
+HELM_3_FROM_SOURCE = Recipe(  # only for extended tests
+    "helm3", "3.22.1", ("helm.sh/helm/v3/cmd/helm@v3.22.1",), needs=(GO,), result="helm"
+)
+HELM_3_PREBUILT = Recipe("helm3-prebuilt", "3.19.0", ("kubernetes-helm=3.19.0",), result="helm")
 SYFT_FROM_SOURCE = Recipe(  # lists the packages in an image
     "syft", "1.44.0", ("github.com/anchore/syft/cmd/syft@v1.44.0",), needs=(GO,), result="syft"
 )
@@ -183,6 +187,7 @@ PREBUILT = {
     KUBECTL_FROM_SOURCE: KUBECTL_PREBUILT,
     COREDNS_FROM_SOURCE: COREDNS_PREBUILT,
     HELM_FROM_SOURCE: HELM_PREBUILT,
+    HELM_3_FROM_SOURCE: HELM_3_PREBUILT,
     SYFT_FROM_SOURCE: SYFT_PREBUILT,
     ACTIONLINT_FROM_SOURCE: ACTIONLINT_PREBUILT,
     RCLONE_FROM_SOURCE: RCLONE_PREBUILT,
@@ -210,6 +215,7 @@ KUBERNETES = preferred(KUBERNETES_FROM_SOURCE)  # its folder holds KUBERNETES_PR
 KUBECTL = preferred(KUBECTL_FROM_SOURCE)
 COREDNS = preferred(COREDNS_FROM_SOURCE)
 HELM = preferred(HELM_FROM_SOURCE)
+HELM_3 = preferred(HELM_3_FROM_SOURCE)
 SYFT = preferred(SYFT_FROM_SOURCE)
 ACTIONLINT = preferred(ACTIONLINT_FROM_SOURCE)
 RCLONE = preferred(RCLONE_FROM_SOURCE)

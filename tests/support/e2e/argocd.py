@@ -16,8 +16,8 @@ from pathlib import Path
 from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import run, wait_for
-from devcluster.tool_versions import ARGO_CD, HELM, KUSTOMIZE, REDIS
-from devcluster.tools import ensure, program
+from devcluster.tool_versions import ARGO_CD, HELM_3, KUSTOMIZE, REDIS
+from devcluster.tools import ensure
 from support.health_checks import manual_example
 from support.s3 import DIE_WITH_PARENT, free_port
 
@@ -129,7 +129,7 @@ def argo_cd(cluster: Cluster, namespace: str, folder: Path) -> Iterator[None]:
     folder.mkdir()
     _install_settings(cluster, namespace)
     parameters = manual_example("name: argocd-cmd-params-cm")["data"]
-    tools = [str(each.parent) for each in (program(HELM), ensure(KUSTOMIZE))]
+    tools = [str(each.parent) for each in (ensure(HELM_3), ensure(KUSTOMIZE))]  # as it ships
     environment = {
         "PATH": os.pathsep.join([*tools, os.environ["PATH"]]),
         "HOME": str(folder),

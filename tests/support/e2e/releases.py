@@ -41,6 +41,7 @@ class Release:
     cluster: Cluster
     namespace: str
     folder: Path  # for Helm's cache, configuration and data
+    helm_program: Path | None = None  # None selects the developer's or the pinned one
 
     @property
     def environment(self) -> dict[str, str]:
@@ -55,8 +56,8 @@ class Release:
 
     def helm(self, *arguments: str) -> str:
         command = (*arguments, "--namespace", self.namespace)
-        environment = self.environment
-        return run(program(HELM), *command, environment=environment, seconds_max=TIMEOUT_S)
+        helm = self.helm_program or program(HELM)
+        return run(helm, *command, environment=self.environment, seconds_max=TIMEOUT_S)
 
     def upgrade(self, *settings: str, chart: Path = CHART) -> str:
         """Install or upgrade with the image built from this checkout, and return Helm's output."""
