@@ -402,6 +402,8 @@ async def connect(kubeconfig: str | None) -> ApiClient:
             else "not running in a pod; use --kubeconfig"
         )
         raise Refused(f"{problem}: {error}") from error
+    # By default, Python 3.13 rejects the CA of an old Kubernetes cluster, which kubectl accepts.
+    configuration.disable_strict_ssl_verification = True
     # With `trust_env`, every request would look for a proxy and a `.netrc` file in a thread.
     configuration.client_session_kwargs = {
         "trust_env": False,

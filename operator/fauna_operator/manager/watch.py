@@ -5,6 +5,7 @@ stalls, the resync still picks up changes, and the watchdog eventually stops the
 """
 
 import os
+import ssl
 import time
 from collections.abc import Callable
 from types import SimpleNamespace
@@ -64,8 +65,10 @@ class WatchMonitor:
 
         trace = aiohttp.TraceConfig()
         trace.on_request_end.append(on_response)
+        tls = info.as_ssl_context()
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `kube.connect`
         session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, ssl=info.as_ssl_context()),
+            connector=aiohttp.TCPConnector(limit=0, ssl=tls),
             headers=info.as_http_headers(),
             proxy=info.proxy_url,
             trace_configs=[trace],

@@ -2,17 +2,24 @@
 
 import asyncio
 import json
+import ssl
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
 import pytest
 from aiohttp import web
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from fauna_operator.clients.kube import PATHS
+from fauna_operator.clients.kube import PATHS, Kube, connect
 from fauna_operator.manager import watch
 from fauna_operator.manager.event_handler import WATCHED_CHILD_KINDS, WATCHED_KINDS, EventHandler
 from fauna_operator.manager.watch import WatchMonitor
@@ -94,18 +101,20 @@ class Server:
 
 @asynccontextmanager
 async def watching(
-    folder: Path, handler: EventHandler | None = None
+    folder: Path, handler: EventHandler | None = None, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[Server, Watchdog, Metrics]]:
-    """Run the operator's watches against a new fake server."""
+    """Run the operator's watches against a new fake server. With `tls`, they trust `ca.crt`."""
     server, watchdog, metrics = Server(), Watchdog(), Metrics()
     application = web.Application()
     application.add_routes([web.get("/{path:.*}", server.serve)])
     runner = web.AppRunner(application, shutdown_timeout=0.1)
     await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0).start()
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     settings = Settings(namespaces=(NAMESPACE,), kubeconfig=str(folder / "kubeconfig"))
-    address = f"http://127.0.0.1:{runner.addresses[0][1]}"
-    (folder / "kubeconfig").write_text(json.dumps(kubeconfig(address)))
+    config = kubeconfig(f"{'https' if tls else 'http'}://127.0.0.1:{runner.addresses[0][1]}")
+    if tls:
+        config["clusters"][0]["cluster"]["certificate-authority"] = str(folder / "ca.crt")
+    (folder / "kubeconfig").write_text(json.dumps(config))
     monitor = WatchMonitor(watchdog, metrics, settings.namespaces)
     handler = handler or EventHandler(WorkQueue({}), ChangeTracker())
     try:
@@ -256,3 +265,39 @@ def test_kopf_receives_only_outlines_and_a_new_watch_asks_for_a_list(
     assert {PATHS[kind][1] for kind in WATCHED_CHILD_KINDS} == {
         path.rpartition("/")[2] for path, each in accepted.items() if "PartialObject" in each
     }
+
+
+def context_without_key_identifiers(folder: Path) -> ssl.SSLContext:
+    """Return a server's context with certificates like those of early Kubernetes versions."""
+    ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
+    ca_name, name = (x509.Name.from_rfc4514_string(f"CN={each}") for each in ("ca", "server"))
+    now, day = datetime.now(UTC), timedelta(days=1)
+    address = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
+    for file, subject, owner, extension in (
+        ("ca.crt", ca_name, ca_key, x509.BasicConstraints(ca=True, path_length=None)),
+        ("tls.crt", name, key, address),
+    ):
+        serial = x509.random_serial_number()
+        builder = x509.CertificateBuilder(
+            ca_name, subject, owner.public_key(), serial, now - day, now + day
+        )
+        certificate = builder.add_extension(extension, critical=True).sign(ca_key, SHA256())
+        (folder / file).write_bytes(certificate.public_bytes(Encoding.PEM))
+    key_text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    (folder / "tls.key").write_bytes(key_text)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
+    return context
+
+
+def test_api_server_certificate_needs_no_key_identifiers(tmp_path: Path) -> None:
+    """kubectl accepts such a certificate, but the default context of Python 3.13 rejects it."""
+    tls = context_without_key_identifiers(tmp_path)
+
+    async def main() -> None:
+        async with watching(tmp_path, tls=tls) as (server, _, _):
+            async with await connect(str(tmp_path / "kubeconfig")) as client:
+                assert await Kube(client).get("Lease", NAMESPACE, "absent") is None
+            await wait_until(lambda: set(server.opened) == STREAMS)
+
+    asyncio.run(main())
