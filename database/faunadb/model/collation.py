@@ -17,10 +17,8 @@ every index with values until it is rebuilt (safety rule 13 in `docs/internals/s
 """
 
 import re
-import sys
 import unicodedata
-from array import array, typecodes
-from codecs import charmap_decode, utf_16_be_encode
+from codecs import charmap_decode, raw_unicode_escape_decode, utf_16_be_encode
 from functools import cache
 from itertools import groupby
 
@@ -28,7 +26,6 @@ from pyuca.collator import Collator_10_0_0
 
 COLLATION_VERSION = 1
 COLLATED_CHARS_MAX = 256
-_CHARACTER_TYPE = "w" if "w" in typecodes else "u"  # of an `array`; Python 3.13 has renamed it
 
 _END = b"\x01"
 _SECONDARY_SHIFT = 0x0200  # Keeps both bytes of the common weight 0x20 above the separator.
@@ -160,11 +157,12 @@ def after_prefix(prefix: str) -> StringKey:
 
 
 def _with_surrogate_pairs(text: str) -> str:
-    """Return a string with one character for each UTF-16 code unit, without a loop in Python."""
-    units = array("H", text.encode("utf-16", "surrogatepass"))[1:]  # without the byte order mark
-    widened = array("H", bytes(4 * len(units)))
-    widened[sys.byteorder == "big" :: 2] = units
-    return array(_CHARACTER_TYPE, widened.tobytes()).tounicode()
+    """Return a string with one character for each UTF-16 code unit, without a loop in Python.
+
+    The Unicode decoders join a pair, or call a slow error handler for each surrogate.
+    """
+    units = text.encode("utf-16-be", "surrogatepass").hex(" ", 2)
+    return raw_unicode_escape_decode(f" {units}".replace(" ", "\\u"))[0]
 
 
 def escaped(raw: bytes) -> bytes:
