@@ -179,7 +179,7 @@ def test_expensive_surplus_row_wastes_few_steps(
 def test_surplus_does_not_change_the_end_of_a_page(store: EngineStore, size: int) -> None:
     for first in (5, 12, 14, 16, 17, 60, 78, 80, 81):
         for last in (16, 17, 30, 80, 81, 100):
-            test = f"d => d.n >= {first} && d.n < {first + size}"
+            test = f"d => d.n - {first} >= 0 && d.n - {first} < {size}"  # No index can serve it.
             assert_same_as_plain(store, f"T.all({{to: {last}}}).where({test}).paginate({size})")
 
 
