@@ -149,6 +149,10 @@ def test_scanned_document_is_read_again_when_privileges_time_or_data_change(
         ("server", "T.all().map(d => [d.moved].first()).toArray()"),
     ]:
         assert 200 == assert_same_as_plain(store, text, who), text
+    for number, source in enumerate(["T.all()", "T.byKind(1)"], 3):
+        assert number == store.data(
+            f"let d = {source}.first()!\nT(1)!.update({{n: {number}}})\nd.n"
+        )
 
 
 @pytest.mark.parametrize("seed", seeds(1, 3))
