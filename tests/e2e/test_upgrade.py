@@ -2,8 +2,10 @@
 
 import contextlib
 import json
+import os
 import re
 import shlex
+import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -14,11 +16,12 @@ import pytest
 
 from devcluster import deploy
 from devcluster.api import Json
+from devcluster.builders import BUILD_SECONDS_MAX
 from devcluster.cluster import Cluster
-from devcluster.commands import wait_for
+from devcluster.commands import run, wait_for
 from devcluster.deploy import Database
 from devcluster.failures import Unavailable
-from devcluster.images import TARGETS, ensure_image
+from devcluster.images import TARGETS, Image
 from devcluster.paths import REPOSITORY
 from devcluster.providers.local.cluster import each_of
 from devcluster.providers.local.node import Node
@@ -75,13 +78,22 @@ def schemas(crd: Json) -> list[Json]:
     return [version["schema"] for version in crd["spec"]["versions"]]
 
 
+def build_images(tree: Tree) -> list[Image]:
+    """Build a tree's images with its own tools, so that they have its Debian and its Python."""
+    environment = {**os.environ, "PYTHONPATH": str(tree.root / "tools")}
+    build = (sys.executable, "-m", "devcluster.images")
+    output = run(*build, environment=environment, seconds_max=BUILD_SECONDS_MAX)
+    [tag] = set(re.findall(r"^docker\.io/\S+:(\w+) ", output, re.MULTILINE))
+    return [Image(target, tag) for target in TARGETS]
+
+
 def load_version(kubernetes: Cluster, tree: Tree) -> Version:
     """Build a tree's images, and load them into every node."""
     machines = kubernetes.machines.nodes.values() if kubernetes.machines else ()
     nodes = [node for node in machines if isinstance(node, Node)]
     if not nodes:
         raise Unavailable("This cluster cannot load another image. Set FAUNA_TEST_PROVIDER=local.")
-    images = [ensure_image(target, tree.root) for target in TARGETS]
+    images = build_images(tree)
     each_of(nodes, lambda node: [node.load(image.archive) for image in images])
     return Version(tree, replace(kubernetes, images={i.target: i.reference for i in images}))
 

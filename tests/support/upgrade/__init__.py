@@ -1,7 +1,7 @@
 """The source trees between which the upgrade tests move a cluster.
 
 Note: processes of either tree run with the packages of the virtual environment. Images have the
-packages that their own tree pins.
+packages and the Python that their own tree pins.
 """
 
 import os

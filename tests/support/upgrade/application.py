@@ -1,8 +1,9 @@
-"""A small application whose schema, token and cursor must outlast an upgrade.
+"""A small application whose schema, indexes, token and cursor must outlast an upgrade.
 
 Its checks use the official driver without retries, so each session stays with one member.
 """
 
+import json
 from collections.abc import Sequence
 from contextlib import closing
 from typing import Any
@@ -11,7 +12,16 @@ from fauna_client import Client
 from support.e2e.sessions import DriverSession
 
 REPEATS = 600  # A member has 512 reader slots.
+# The last three have characters that Unicode 15 and 16 added, with a decomposition or a lower case.
+_WORDS = ("Running printers", "Straße", "İstanbul", "CAFÉ", "\U0001e030b", "\ua7cbx", "\U00010d50y")
+_WORD_LIST = json.dumps(_WORDS, ensure_ascii=False)
 _SET_UP = (
+    """Collection.create({ name: "Word",
+      computed_fields: { lower: { body: "word => word.text.toLowerCase()" } },
+      indexes: {
+        sorted: { values: [{ field: ".text" }, { field: ".lower" }] },
+        search: { text: [{ field: ".text" }] } } })""",
+    f"{_WORD_LIST}.forEach(text => Word.create({{ text: text }}))",
     """Collection.create({ name: "User", indexes: {
       byEmail: { terms: [{ field: ".email" }] },
       byCity: { terms: [{ field: ".city" }], values: [{ field: ".age" }] } } })
@@ -33,6 +43,15 @@ PLANNED_QUERIES = {
 }
 PLANNED_BY_ROLE = "Todo.all().toArray().map(.id)"
 _CURSOR = 'User.where(.city == "c7").order(.age).map(.age).paginate(2).after'
+_READ_WORD_INDEXES = f"""[
+  Word.sorted().map(word => [word.text, word.lower]).toArray(),
+  {_WORD_LIST}.concat(["run", "cafe", "\u0430b", "\u0264x"]).map(text => Word.search(text).count())
+]"""
+# An entry stays behind if the member derives another key than the one that wrote it.
+_REPLACE_WORDS = """Word.all().toArray().forEach(word => {
+  Word.create({ text: word.text })
+  word.delete()
+})"""
 _EDIT = 'let todo = Todo.byId("7")!\ntodo.update({ edits: todo.edits + 1 }).edits'
 
 
@@ -45,14 +64,18 @@ class Application:
         with Client(endpoint, secret=secret, ca_file=ca_file, query_timeout=60) as client:
             results: list[Any] = [client.query(text) for text in (*_SET_UP, login, _CURSOR)]
         self._token, self._cursor = results[-2:]
+        [self._words] = self._run(endpoint, secret, [_READ_WORD_INDEXES])
+        assert len(_WORDS) == len(self._words[0])
 
     def check(self, endpoint: str) -> None:
-        """Write as a user, and resume the cursor that the previous endpoint issued."""
+        """Write as a user, and use the cursor and the index entries of the previous endpoint."""
         self._edits += 1
         assert [self._edits] == self._run(endpoint, self._token, [_EDIT])
         resume = f'Set.paginate("{self._cursor}").data'
         page, self._cursor = self._run(endpoint, self._secret, [resume, _CURSOR])
         assert [27, 37] == page
+        queries = [_READ_WORD_INDEXES, _REPLACE_WORDS, _READ_WORD_INDEXES]
+        assert [self._words, None, self._words] == self._run(endpoint, self._secret, queries)
 
     def repeat_planned_queries(self, endpoint: str) -> None:
         """Run each planned query often enough to stop a member that leaks its reader slot."""
