@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import partial
+from operator import methodcaller
 from pathlib import Path
 
 import pytest
@@ -94,7 +95,8 @@ def load_version(kubernetes: Cluster, tree: Tree) -> Version:
     if not nodes:
         raise Unavailable("This cluster cannot load another image. Set FAUNA_TEST_PROVIDER=local.")
     images = build_images(tree)
-    each_of(nodes, lambda node: [node.load(image.archive) for image in images])
+    for image in images:
+        each_of(nodes, methodcaller("load", image.archive))
     return Version(tree, replace(kubernetes, images={i.target: i.reference for i in images}))
 
 

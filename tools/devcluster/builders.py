@@ -292,7 +292,8 @@ def _conda_environment(packages: tuple[str, ...], folder: Path, *options: str) -
     run(
         shutil.which("micromamba") or "micromamba",
         *("create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"),
-        *("--root-prefix", work, "--prefix", work / "env", *options),
+        *("--root-prefix", work, "--prefix", work / "env"),
+        *options,
         *packages,
         environment={**environment(), "CONDA_PKGS_DIRS": str(work / "packages")},
         seconds_max=BUILD_SECONDS_MAX,
