@@ -25,8 +25,8 @@ BASE_BACKUP_HOLD_S_MAX = 60.0  # the longest that a restored cluster's writes wa
 # The steps that no verification carries out, as multiples of restoring the same data.
 INSPECTION_SHARE = 0.2  # the validation looks for expired documents in the backup
 HASH_SHARE = 0.6  # the replayed data is synced and hashed
-FILL_SHARE = 1.0  # one more voter receives the state
-BASE_BACKUP_SHARE = 2.0
+FILL_SHARE = 3.0  # one more voter receives the state
+BASE_BACKUP_SHARE = 5.0  # the state is copied, uploaded and read back
 DECODING_SHARE = 0.7  # of the replay: both Jobs look for expired documents in the log
 
 
