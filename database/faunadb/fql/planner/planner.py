@@ -136,7 +136,7 @@ class IndexPlanner(Planner):
         if type(source) is OrderSet:
             if (merge := self.sorted(rt, source, None)) is None:
                 return None
-            return first_index(rt, merge.parts[0].source)
+            source, goal = merge.parts[0].source, ID_ORDER
         # A call that a filter has narrowed is planned again when it is read.
         while type(source) is WhereSet:
             if (planned := self._replacement(rt, source, goal)) is source:
