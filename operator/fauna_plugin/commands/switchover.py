@@ -155,7 +155,9 @@ def switchover(
     source = _Site.read(kubectl, name)
     target = _Site.read(other, target_name)
     is_begun = source.was_demoted_for(target) or source.follows(target)
-    if not (is_begun and target.role.role == names.PRIMARY):
+    if is_begun and target.role.role == names.PRIMARY:
+        click.echo(f"{target} is already the primary. Nothing is changed.", err=True)
+    else:
         _require_pair(source, target)
         _Switchover(source, target, lag_s_max, timeout_s).run()
     cluster = wait_with_progress(
@@ -245,8 +247,8 @@ def _require_pair(source: _Site, target: _Site) -> None:
     """Raise `Refused` unless `target` follows `source`, which no other standby has succeeded."""
     if not target.follows(source):
         raise Refused(
-            f"{target} is not a standby that follows {source}; check --to and --to-context, and "
-            f"see {target.command('status')}"
+            f"{target} is not a standby that follows {source}; check --to and --to-context, or "
+            f"wait if it is still starting; see {target.command('status')}"
         )
     if source.role.role != names.PRIMARY and not source.was_demoted_for(target):
         raise Refused(
