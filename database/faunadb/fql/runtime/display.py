@@ -40,6 +40,7 @@ from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid, utf16_
 
 _COPIED_CHARS_PER_STEP = 256  # Each level of nesting copies the text of the levels inside it.
 # UTF-16 encodes a surrogate a hundred times as slowly as a character, also in each later use.
+_CLASSIFIED_CHARS_PER_STEP = 2  # Of a key that is not ASCII, to decide whether it needs quotes.
 _SURROGATE_STEPS = 2
 
 
@@ -127,6 +128,7 @@ def _debug(rt: Runtime, value: Any, *, nested: bool) -> str:
 def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:
     if not value:
         return "{}"
+    rt.charge(sum(len(key) for key in value if not key.isascii()) // _CLASSIFIED_CHARS_PER_STEP)
     parts = [f"{format_key(key)}: {_debug(rt, item, nested=nested)}" for key, item in value.items()]
     return f"{{ {', '.join(parts)} }}"
 
