@@ -19,7 +19,8 @@ from support.e2e.terminal import Terminal
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
-ROOM_S = 30  # between the time directly after a backup and the target
+# Between the time directly after a backup and the target. The growing data uses up most of it.
+ROOM_S = 45
 TEXT_BYTES = 100_000
 PAUSE_S = 0.05  # between two writes
 
