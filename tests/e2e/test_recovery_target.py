@@ -12,16 +12,19 @@ import pytest
 from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
+from fauna_client import Client
 from fauna_operator.model.api.units import seconds
 from support.e2e.backups import TIMEOUT_S, BackupEnv, backup_env
 from support.e2e.sessions import connect
 from support.e2e.terminal import Terminal
 
-pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+# Other tests would change the measured speed, from which the test derives its target.
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
 # Between the time directly after a backup and the target. The growing data uses up most of it.
 ROOM_S = 45
 TEXT_BYTES = 100_000
+FIRST_DOCUMENTS = 1000  # The restore of fewer would not measure the speed of this machine.
 PAUSE_S = 0.05  # between two writes
 
 
@@ -41,18 +44,25 @@ def automatic_backups(env: BackupEnv) -> dict[str, str]:
     return {each["metadata"]["name"]: each.get("status", {}).get("phase", "") for each in found}
 
 
+def write(client: Client) -> None:
+    text = base64.b64encode(os.urandom(TEXT_BYTES * 3 // 4)).decode()
+    client.query("Load.create({text: text}).id", text=text)
+
+
 def write_steadily(env: BackupEnv, stopped: threading.Event) -> None:
     with connect(env.database) as client:
-        client.query('Collection.create({name: "Load"}).name')
         while not stopped.wait(PAUSE_S):
-            text = base64.b64encode(os.urandom(TEXT_BYTES * 3 // 4)).decode()
-            client.query("Load.create({text: text}).id", text=text)
+            write(client)
 
 
 def test_target_holds_across_automatic_backups(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
     with backup_env(kubernetes, namespace, tmp_path / "s3", replicas=1) as env:
+        with connect(env.database) as client:
+            client.query('Collection.create({name: "Load"}).name')
+            for _ in range(FIRST_DOCUMENTS):
+                write(client)
         env.archive(enabled=True)
         first_time = env.database.status()["backup"]["firstRecoverableTime"]
         set_target(env, "1s")
