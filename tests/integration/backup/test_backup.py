@@ -303,8 +303,9 @@ def test_killed_backup_is_complete_or_absent_and_can_be_retried(
             process.send_signal(signal.SIGKILL)
             process.wait()
         assert_complete_or_absent()
-    backup = parse_result(run_program(*args))
-    assert backup == parse_result(run_program(*args)), "a retry returns the existing backup"
+    backup, retried = (parse_result(run_program(*args)) for _ in range(2))
+    del backup["measurements"], retried["measurements"]  # Each run measures its own verification.
+    assert backup == retried, "a retry returns the existing backup"
 
 
 def test_backup_fails_over_when_source_member_dies(s3: S3Server) -> None:

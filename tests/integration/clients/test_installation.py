@@ -97,7 +97,8 @@ def test_isolated_tool_works_beside_another_package_named_faunadb(home: Path) ->
     with pytest.MonkeyPatch.context() as patch:
         for name, value in (DEFAULTS | uv_variables(pip_settings())).items():
             patch.setenv(name, value)
-        run(home, f". application/bin/activate; {install}")
+        patch.setenv("UV_PYTHON_DOWNLOADS", "never")  # It finds an installed one on the PATH.
+        run(home, f". application/bin/activate; PATH=$PATH:$HOME/python/bin; {install}")
 
     run(home, ". application/bin/activate; .local/bin/faunadb --version")
     run(home, ". application/bin/activate; .local/bin/kubectl-fauna --version")

@@ -42,6 +42,9 @@ The argument is optional or variadic, so the variant is another correct query:
   - 'missing argument: re(.team == team).order(«»).pageSize(s'
   how-to/from-sql-and-mongodb.md:
   - 'missing argument: ock), latest: books.max(«») }'
+  - 'missing argument: ).toTime("Europe/Berlin"«») (schema)'
+  - 'missing argument: author == author).order(«»).first()?.t'
+  - 'missing argument: y.toTime("Europe/Berlin"«») (schema)'
   how-to/paginate.md:
   - 'missing argument: Book.all().order(«»).pageSize(3'
   - 'missing argument: Book.byYear(«»)'
@@ -183,6 +186,8 @@ Any value or name is valid there, so the variant is another correct query:
   - 'key: «openx»: Set.count('
   - 'key: ion.update({ indexes: { «byProductx»: { (key)'
   - 'key: ion.update({ indexes: { «byTagx»: { (key)'
+  how-to/from-sql-and-mongodb.md:
+  - 'type: end).nonEmpty()) abort(«7») (schema)'
 The collection has a wildcard or no field definitions, or the field has the type Any:
   how-to/reports.md:
   - 'key: te({ product: "Router", «tagsx»: ["network"'
