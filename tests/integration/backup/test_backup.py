@@ -431,7 +431,8 @@ def test_large_backup_and_restore_use_bounded_memory(s3: S3Server, tmp_path: Pat
         backup, peak = run_measured(
             backup_args(members, "b1", *store_options, "--verify", "restore"), tmp_path
         )
-        assert (True, 2) == (backup["size_bytes"] > LARGE_BYTES, backup["parts"])
+        assert backup["size_bytes"] > LARGE_BYTES
+        assert 3 == backup["parts"]
         assert peak < RSS_BYTES_MAX, f"the backup took {peak >> 20} MiB"
         target = replace_data_dir(member, tmp_path / "restored")
         restored, peak = run_measured(restore_args(members, "b1", target, *store_options), tmp_path)
