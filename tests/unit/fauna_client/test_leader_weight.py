@@ -36,15 +36,18 @@ def test_next_query_obeys_the_header(header: str, next_endpoint: str) -> None:
 
 
 def test_weight_is_the_share_of_clients_that_stay(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(random, "random", random.Random(0).random)
-    directories = [directory_with(0.1) for _ in range(300)]
+    directories = []
+    for client in range(100):  # The random numbers of the clients are evenly spaced.
+        share = (client + 0.5) / 100
+        monkeypatch.setattr(random, "uniform", lambda a, b, share=share: a + (b - a) * share)
+        directories.append(directory_with(0.1))
 
     for weight in (1.0, 0.7, 0.7, 0.7, 0.3, 0.0):
         for directory in directories:
             directory.record_weight(LEADER, 2.0, weight)
 
         staying = sum(directory.order()[0] == LEADER for directory in directories)
-        assert pytest.approx(300 * weight, rel=0.2) == staying
+        assert round(100 * weight) == staying
 
 
 @pytest.mark.parametrize(("follower_latency_s", "finally_used"), [(0.1, LEADER), (0.001, FOLLOWER)])
