@@ -96,7 +96,7 @@ class Plan:
     ) -> None:
         self.index, self.terms, self.prefix, self.range = index, terms, prefix, between
         fixed = terms + prefix
-        used = fixed[1:] if terms and type(terms[0]) is AnyTerm else fixed
+        used = fixed[1:] if self.is_skip_scan else fixed
         self.used: tuple[Constraint, ...] = used if between is None else (*used, between)
         self.has_string_range = between is not None and type(between.low) is StringKey
         count = 1
@@ -113,6 +113,10 @@ class Plan:
     def is_own(self) -> bool:
         """Whether it reads only index entries with values that a role takes from the caller."""
         return self.index is BY_ID or any(map(_is_own, self.used))
+
+    @property
+    def is_skip_scan(self) -> bool:
+        return bool(self.terms) and type(self.terms[0]) is AnyTerm
 
     @property
     def may_repeat(self) -> bool:

@@ -101,6 +101,9 @@ def read_groups(
     else:
         given = _given_terms(rt, planner, fields, index, binding)
         plan = _plan_of_filters(index, binding, arguments, given)
+        is_skip_scan = any(len(terms) > 1 for terms in given.values())
+        if plan is not None and is_skip_scan and _is_scattered(rt, plan, binding):
+            return None
     if plan is None or (order and direction(index.values, order) is None):
         return None
     if type(base) is IndexSet and 0 < len(order) < len(index.values):
@@ -191,6 +194,20 @@ def _plan_of_filters(
         return [(one, *bounds) for one in product(*terms)]
 
     return _Plan(index, [one and lookups_of(one) for one in arguments], binding.plan.is_exact)
+
+
+def _is_scattered(rt: Runtime, plan: _Plan, binding: Binding) -> bool:
+    """Return whether the first set has entries in several of its lookups.
+
+    Such a set is read by itself, so the lookups of a batch of similar sets would be wasted.
+    """
+    if not (lookups := plan.lookups[0]):
+        return False
+    rt.charge(LOOKUP_STEPS * len(lookups))
+    found = rt.view.lookups(
+        plan.index, binding.base.coll, lookups, 1, reverse=False, at=binding.at, is_whole=False
+    )
+    return found is None or sum(found[1]) > 1
 
 
 def _bounds(index: IndexDefinition, arguments: Sequence[Any]) -> tuple[Bound | None, Bound | None]:

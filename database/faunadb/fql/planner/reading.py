@@ -184,10 +184,8 @@ class Reading:
         reads = [self._stream(option, one) for one in lookups if not one.is_partial]
         if rest := [one for one in lookups if one.is_partial]:
             reads.append(self._sorted(partial(self.ids, option, rest.copy), pace))
-        if self._has_rivals and not self._fields.is_free:
-            # A merge opens a lookup for each membership at once, so its rivals get turns first.
-            return chain(repeat(None, (len(reads) - 1) // 2), union(reads))
-        return union(reads)
+        # A merge opens a lookup for each membership or tenant at once, so its rivals begin.
+        return chain(repeat(None, (len(reads) - 1) // 2), union(reads))
 
     def _sorted(self, read: Ids, pace: Pace) -> Steps:
         """Read IDs to their end, and then yield the entries of their documents in order."""

@@ -162,6 +162,23 @@ def test_many_clinics_are_probed_once_and_the_hint_gives_the_remedy(
     assert "`.clinic == other.clinic`" in summary
 
 
+@pytest.mark.parametrize("clinic_count", [5, 20, 60])
+@pytest.mark.parametrize("end", ["first()?.id", "isEmpty()", "take(2).count()"])
+def test_subquery_that_most_documents_match_costs_about_as_much_as_a_scan(
+    clinic_count: int, end: str
+) -> None:
+    store = store_with(f"Array.sequence(0, {clinic_count})", 16 * clinic_count)
+    store.data("Visit.all().forEach(v => v.update({ room: 2, teams: [v.clinic] }))")
+    text = f"Array.sequence(0, 40).map(_ => 2).map(n => Visit.where(.room == n).{end})"
+    with patch.object(skipping.FirstTerms, "of", lambda *_: None):
+        scan = measure(store, text, hints=False)
+
+    work = measure(store, text, hints=False)
+
+    assert scan.response["data"] == work.response["data"]
+    assert work.steps < 3 * scan.steps
+
+
 def test_collection_with_few_documents_for_each_clinic_is_scanned() -> None:
     store = store_with("Array.sequence(0, 5)", 5 * skipping.ENTRIES_PER_TERM_MIN - 1)
 
