@@ -1,6 +1,6 @@
-"""The manual's table of operations on Kubernetes, from the results of `bench.operations`."""
+"""The tables of operations on Kubernetes, from the results of `bench.operations`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from bench.compare import publication, results
 
@@ -17,22 +17,41 @@ TITLES = {  # in the order of a run; a switchover ends the first site's time as 
     "restore": "Restore a backup in place",
     "switchover": "Switch over to a standby",
 }
-HEADER = (
-    "| Operation | Duration | Longest pause of writes | Failed writes, our client "
-    "| Failed writes, Fauna's driver |\n|---|---:|---:|---:|---:|"
-)
+FRONT_PAGE = {name: title for name, title in TITLES.items() if name not in ("restart", "move")}
+COLUMNS = {  # the heading and the format of each figure
+    "duration_s": ("Duration", "{:.0f} s"),
+    "pause_s": ("Longest pause of writes", "{:.1f} s"),
+    "failed_writes": ("Failed writes, our client", "{:,}"),
+    "driver_failed_writes": ("Failed writes, Fauna's driver", "{:,}"),
+}
 
 
 def section(parts: results.Results) -> str:
-    """Return the table and the conditions of its measurement, or "" without results."""
+    """Return the manual's table and the conditions of its measurement, or "" without results."""
+    return _table(parts, TITLES, COLUMNS)
+
+
+def front_page(parts: results.Results) -> str:
+    """Return the shorter table of the README, or "" without results."""
+    return _table(parts, FRONT_PAGE, {key: COLUMNS[key] for key in ("duration_s", "pause_s")})
+
+
+def _table(
+    parts: results.Results, titles: Mapping[str, str], columns: Mapping[str, tuple[str, str]]
+) -> str:
     if not parts:
         return ""
-    rows = [_row(title, parts[name]) for name, title in TITLES.items() if name in parts]
+    rows = [["Operation", *(heading for heading, _ in columns.values())]]
+    for name, title in titles.items():
+        if part := parts.get(name):  # A cluster that starts has no clients, and so no pause.
+            cells = [form.format(part[k]) if k in part else "" for k, (_, form) in columns.items()]
+            rows.append([title, *cells])
+    header, *body = ["| " + " | ".join(row) + " |" for row in rows]
     conditions = (
         "Measured once on commit `{commit}`, with {megabytes} MB of documents. Kubernetes, all\n"
         "members and the clients shared one machine with {processors} cores."
     ).format_map(_newest(parts))
-    return "\n".join([HEADER, *rows, "", conditions])
+    return "\n".join([header, "|---" + "|---:" * len(columns) + "|", *body, "", conditions])
 
 
 def objections(parts: results.Results) -> Iterator[str]:
@@ -57,11 +76,3 @@ def _objections(part: results.Part | None, newest: results.Part) -> Iterator[str
 
 def _newest(parts: results.Results) -> results.Part:
     return max(parts.values(), key=lambda part: part["date"])
-
-
-def _row(title: str, part: results.Part) -> str:
-    cells = ["", "", ""]  # A cluster that starts has no clients yet.
-    if "pause_s" in part:
-        failures = (f"{part[name]:,}" for name in ("failed_writes", "driver_failed_writes"))
-        cells = [f"{part['pause_s']:.1f} s", *failures]
-    return "| " + " | ".join([title, f"{part['duration_s']:.0f} s", *cells]) + " |"

@@ -41,7 +41,7 @@ STEPS = {
     "generated": Step("setup generated unit-extended more-seeds", 15),
     "kubernetes": Step("setup scenarios scenarios-alone", 70),
     "soak": Step("setup short-soak", 15),
-    "benchmarks": Step("setup benchmarks", 25),
+    "benchmarks": Step("setup benchmarks", 30),
 }
 
 

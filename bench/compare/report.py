@@ -124,12 +124,13 @@ class Report:
         self._parts, self._figures = parts, Figures(parts)
         self.charts: dict[str, str] = {}
         speed, cpu = "Operations per second (more is better)", "Server CPU time, µs"
+        operations = results.read(operations_report.RESULTS)
         self.sections = {
             "front-page": self._summary(self._front_page_rows()),
             "summary": self._summary(SUMMARY),
             "scaling": _scaling(scaling_report.read()),
-            "operations": operations_report.section(results.read(operations_report.RESULTS))
-            or NOT_MEASURED,
+            "operations": operations_report.section(operations) or NOT_MEASURED,
+            "front-page-operations": operations_report.front_page(operations) or NOT_MEASURED,
             "basic": self._compared("basic", speed, BASIC, "per_second"),
             "basic-cpu": self._table(f"{cpu} per operation", BASIC, "cpu_us"),
             "latency": self._latency(),
