@@ -420,7 +420,7 @@ class _Selection:
             if scan.lower is None and scan.upper is None:
                 return self._filtered(replace(scan, lower=doc_id, upper=doc_id))
         # A skip scan makes many lookups for its first document, which the scan may find sooner.
-        is_raced = plan is not None and plan.is_skip_scan and not is_unordered
+        is_raced = plan and plan.is_skip_scan and self._rt.may_read_ahead and not is_unordered
         found = lookups_of(scan, plan) if is_free and not is_raced else None
         source = self._confined(source) if is_confined else source
         raced = Candidates(source, scan, choice, not is_confined, found)

@@ -184,8 +184,11 @@ class Reading:
         reads = [self._stream(option, one) for one in lookups if not one.is_partial]
         if rest := [one for one in lookups if one.is_partial]:
             reads.append(self._sorted(partial(self.ids, option, rest.copy), pace))
-        # A merge opens a lookup for each membership or tenant at once, so its rivals begin.
-        return chain(repeat(None, (len(reads) - 1) // 2), union(reads))
+        has_memberships = self._has_rivals and not self._fields.is_free
+        if has_memberships or (option.is_skip_scan and self._rt.may_read_ahead):
+            # A merge opens a lookup for each membership or tenant at once, so its rivals begin.
+            return chain(repeat(None, (len(reads) - 1) // 2), union(reads))
+        return union(reads)
 
     def _sorted(self, read: Ids, pace: Pace) -> Steps:
         """Read IDs to their end, and then yield the entries of their documents in order."""

@@ -87,5 +87,20 @@ def test_skip_scan_conflicts_with_every_new_first_term_and_not_with_other_rooms(
         assert not conflicts(reads, other_room)
 
 
+@pytest.mark.parametrize("end", ["first()?.id", "last()?.id", "isEmpty()", "map(.id).toArray()"])
+def test_skip_scan_in_a_write_does_not_conflict_with_other_rooms(end: str) -> None:
+    store = EngineStore()
+    schema = "collection T { index byOrgRoom { terms [.org, .room] } }"
+    store.schema(SchemaRequest("update", (("main.fsl", schema),)))
+    store.data("Set.sequence(1, 200).forEach(n => T.create({ id: n, org: n % 8, room: n % 9 }))")
+    others = ["T.create({ org: 1, room: 2 })", "T(1)!.update({ day: 1 })", "T(199)!.delete()"]
+
+    with counted_skip_scans() as counts:
+        reads = evaluate(store, f"T.where(.room == 5).{end}\nT.create({{ org: 1 }}).id")[1].reads
+
+    assert counts["skip scans"]
+    assert [] == [text for text in others if conflicts(reads, written_keys(store, text))]
+
+
 def written_keys(store: EngineStore, text: str) -> list[bytes]:
     return [prefix for prefix, _ in evaluate(store, text)[1].writes]
