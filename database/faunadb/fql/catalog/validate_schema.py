@@ -30,6 +30,7 @@ from faunadb.fql.syntax.nodes import (
     TypeFunction,
     TypeLiteral,
     TypeName,
+    Variable,
 )
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_type
 from faunadb.fql.syntax.unparse import unparse
@@ -90,6 +91,7 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
     return [
         *_type_name_conflicts(rt, collections),
         *_pinned_name_errors(rt, collections),
+        *_named_collection_errors(rt, collections),
         *_new_errors(rt, collections, removed, types, _type_problems),
         *_new_errors(rt, collections, frozenset(), (rt, types), _default_problems),
         *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
@@ -168,6 +170,35 @@ def _pinned_name_errors(rt: Runtime, collections: list[Document]) -> Iterator[Sc
                     f"The collection {former[0]} cannot be renamed or deleted, because the indexed "
                     f"computed field `{name}` of {data['name']} uses `.coll`. Remove the indexes "
                     "and unique constraints on that field, and add them again afterwards.",
+                )
+
+
+def _named_collection_errors(rt: Runtime, collections: list[Document]) -> Iterator[SchemaError]:
+    """Yield each indexed computed field that uses a name whose collection changes.
+
+    Only a database without type checking can have such a field. A new collection has no entries.
+    """
+    after = {(name, document.id) for document in collections for name in _names([document])}
+    before = {
+        (name, coll.id)
+        for coll in rt.schema.collections.values()
+        for name in filter(None, (coll.name, coll.alias))
+    }
+    changed = {name for name, _ in before ^ after}
+    for document in collections if changed else ():
+        data: dict[str, Any] = document.data
+        computed = data.get("computed_fields", {}) if document.id in rt.schema.collections else {}
+        for field in sorted(indexed_fields(data) & computed.keys()):
+            body = computed[field]["body"]
+            rt.compiler.check(body)
+            used = {node.name for node in walk_nodes(parse_lambda(body)) if type(node) is Variable}
+            for name in sorted(used & changed):
+                yield SchemaError(
+                    (document.coll, data["name"]),
+                    f"The collection {name} cannot be created, renamed or deleted, because the "
+                    f"indexed computed field `{field}` of {data['name']} uses that name. Remove "
+                    "the indexes and unique constraints on that field, and add them again "
+                    "afterwards.",
                 )
 
 

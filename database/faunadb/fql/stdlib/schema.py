@@ -29,7 +29,7 @@ from faunadb.fql.runtime.documents import (
     read,
     read_existing,
 )
-from faunadb.fql.runtime.errors import invalid_argument, permission_denied
+from faunadb.fql.runtime.errors import NotIndexable, invalid_argument, permission_denied
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
@@ -189,6 +189,8 @@ def collection(rt: Runtime, this: Module, name: str) -> Any:
 
     Collection("Book").all().count() // => 3
     """
+    if rt.computing:
+        raise NotIndexable("looks up a collection with `Collection()`. Store a reference instead.")
     found = rt.schema.names.get(name)
     value = None if found is None else global_value(rt, name)
     if isinstance(value, Collection):

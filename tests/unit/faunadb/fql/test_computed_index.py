@@ -121,6 +121,40 @@ def test_entries_that_use_the_name_of_a_collection_stay_exact(body: str, change:
     store.data(f"{change}; null")
 
 
+@pytest.mark.parametrize("body", ["{name}.byId(d.key)", "d.target isa {name}", "{name}(d.key)"])
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("User", RENAMINGS["rename"]),
+        ("User", RENAMINGS["deletion"]),
+        ("Member", RENAMINGS["rename"]),
+        ("Member", 'User.definition.update({ alias: "Member" })'),
+        ("Member", 'Collection.create({ name: "Member" })'),
+    ],
+)
+def test_collection_that_an_indexed_field_names_stays_the_same(
+    body: str, name: str, change: str
+) -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body=body.format(name=name)))
+    store.data('Like.create({ key: "1", target: User("1") }).id')
+    store.data('Collection.create({ name: "Other" }); null')
+
+    with pytest.raises(QueryError, match=f"{name} cannot be created, renamed or deleted"):
+        store.data(f"{change}; null")
+    store.data("Like.definition.update({ indexes: null }); null")
+    store.data(f"{change}; null")
+
+
+@pytest.mark.parametrize("name", ["User", "Missing"])
+def test_write_fails_if_an_entry_looks_up_a_collection(name: str) -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body="Collection(d.of).byId(d.key)"))
+
+    with pytest.raises(QueryError, match="kind looks up a collection"):
+        store.data(f'Like.create({{ of: "{name}", key: "1" }}).id')
+
+
 def test_collection_with_an_index_on_names_can_be_deleted() -> None:
     store = RealStore()
     store.schema("update", NAMED.format(body="d.target.coll.toString()"))
