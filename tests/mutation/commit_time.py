@@ -8,8 +8,8 @@ MUTATIONS = (
     Mutation(
         name="pending entries use the time of the snapshot",
         file="node/leader/final_entries.py",
-        old="lambda: 0.0), ts",
-        new="lambda: 0.0), effects.snapshot_ts",
+        old="work), ts",
+        new="work), effects.snapshot_ts",
         test=f"{TESTS}::test_entry_has_the_value_at_the_commit_and_is_deleted_with_its_document",
     ),
     Mutation(

@@ -5,7 +5,8 @@ their sum are limited. The limits count steps and bytes, and never time. The out
 therefore does not depend on the load (safety rules 29 and 52 in `docs/internals/safety.md`).
 """
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
+from dataclasses import dataclass
 
 import msgspec
 
@@ -16,23 +17,60 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
+from faunadb.model.values import Value
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.responses import error_response
 from faunadb.node.requests import Evaluated, Fql, Query
 from faunadb.store.keyspace.ports import Reader
+from faunadb.store.meter import sorting_bytes
 from faunadb.store.writes.effects import Effects, ReadSet
 from faunadb.store.writes.pending import with_final_entries
 
+# The sums for one commit. Each allows about as much work as the size limit of its transaction.
+KEYS_MAX = 50_000  # that the unique checks visit
+SORTING_BYTES_MAX = 16 * 1024 * 1024  # in the units of `sorting_bytes`
+
 _TOO_LARGE = (
     "The write was not applied. An index entry depends on `TransactionTime()`, and its document is "
-    "too large to be indexed during the commit. Index fewer or smaller values together with that "
-    "time, or store `Time.now()` in its place."
+    "too large to be indexed during the commit, alone or with the others of its transaction. Index "
+    "fewer or smaller values together with that time, write fewer documents at once, or store "
+    "`Time.now()` in its place."
 )
 _TOO_MANY_VERSIONS = (
     "The write was not applied. A unique value depends on `TransactionTime()` and changed before "
     "the commit, and too many earlier documents have had the new value. Retry."
 )
+
+
+@dataclass
+class _Work:
+    """The sums over the steps of one commit."""
+
+    keys: int = 0
+    sorting_bytes: int = 0
+
+
+class _StepReader(MeteredReader):
+    """The reader of one step, which also adds to the `work` of its commit. It has no time limit."""
+
+    __slots__ = ("_work",)
+
+    def __init__(self, reader: Reader, work: _Work) -> None:
+        super().__init__(reader, lambda: 0.0)
+        self._work = work
+
+    def charge_sorting(self, values: Sequence[Value]) -> None:
+        super().charge_sorting(values)
+        self._work.sorting_bytes += sorting_bytes(values)
+        if self._work.sorting_bytes > SORTING_BYTES_MAX:
+            raise OverBudget("memory")
+
+    def _charge(self, value: bytes) -> None:
+        super()._charge(value)
+        self._work.keys += 1
+        if self._work.keys > KEYS_MAX:
+            raise OverBudget("keys")
 
 
 def finalize(
@@ -48,9 +86,10 @@ def finalize(
     response = evaluated.response
     effects = evaluated.effects
     evaluator = IndexFieldEvaluator(schema, compiler_of(schema))
+    work = _Work()
     try:
         final = yield from with_final_entries(
-            effects, schema, evaluator, lambda: MeteredReader(tip(), lambda: 0.0), ts
+            effects, schema, evaluator, lambda: _StepReader(tip(), work), ts
         )
     except QueryError as error:
         failure = _error_response(query, error, schema)

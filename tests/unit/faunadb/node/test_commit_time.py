@@ -18,7 +18,7 @@ from faunadb.fql.compile import compiler_of
 from faunadb.fql.executor.computed_index import IndexFieldEvaluator
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import ROOT, CollectionDefinition, IndexDefinition, IndexStatus
-from faunadb.node.leader import tip
+from faunadb.node.leader import final_entries, tip
 from faunadb.node.query import metered_reader
 from faunadb.node.requests import Caller, Query, SchemaCall
 from faunadb.store.documents import decode_document
@@ -302,6 +302,33 @@ def test_unique_check_that_passes_many_dead_entries_is_a_conflict(
     monkeypatch.setattr(metered_reader, "KEYS_ON_LOOP", 3)
 
     assert 409 == world.write(f"E.create({{{OPENING}}}).id", "worker").http_status
+
+
+def test_unique_checks_of_one_commit_share_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World('constraints: [{unique: ["c", "n"]}]', c=OPEN)
+    monkeypatch.setattr(final_entries, "KEYS_MAX", 50)
+    creation = "Array.sequence(0, {}).forEach(n => E.create({{n: n, {}}}))"
+    for _ in range(5):
+        world.data(creation.format(20, "t: 1, from: 0"))
+        world.data("E.all().forEach(.delete())")
+
+    assert 409 == world.write(creation.format(20, OPENING), "worker").http_status
+    assert 200 == world.write(creation.format(2, OPENING), "worker").http_status
+
+
+@pytest.mark.parametrize(("character", "expected"), [("a", 200), ("\ufdfa", "invalid_request")])
+def test_sort_keys_of_one_commit_share_a_limit(
+    monkeypatch: pytest.MonkeyPatch, character: str, expected: object
+) -> None:
+    """Only the commit finds the values, and no document exceeds a limit by itself."""
+    world = World(
+        'indexes: {by: {values: [{field: "c"}]}}', c="e => if (e.t >= e.from) e.title else null"
+    )
+    monkeypatch.setattr(final_entries, "SORTING_BYTES_MAX", final_entries.SORTING_BYTES_MAX // 16)
+    document = f'{{title: "{character * 256}", {OPENING}}}'
+    text = f"Array.sequence(0, 10).forEach(_ => E.create({document}))"
+
+    assert expected == code(world.write(text, "worker"))
 
 
 def near(offset_us: int) -> str:
