@@ -239,12 +239,12 @@ class CatalogWriter(Generic[ViewT]):
         return backfill_step(self._buffer, self._view.schema, self._compute, step, limits)
 
 
-def check_metadata_size(coll: int, metadata: Value) -> None:
+def check_metadata_size(coll: int, metadata: Value, bytes_max: int = METADATA_BYTES_MAX) -> None:
     """Raise `invalid_request` if the `data` field of a system document is too large."""
     if len(nested_values([metadata])) > METADATA_VALUES_MAX:
         limit = f"{METADATA_VALUES_MAX} values"
-    elif coll in SYSTEM_INDEXED and len(encode_value(metadata)) > METADATA_BYTES_MAX:
-        limit = f"{METADATA_BYTES_MAX >> 10} KiB"
+    elif coll in SYSTEM_INDEXED and len(encode_value(metadata)) > bytes_max:
+        limit = f"{bytes_max >> 10} KiB"
     else:
         return
     raise QueryError(

@@ -529,3 +529,38 @@ def test_staged_provider_shows_the_audience_of_the_copy(site: Site, name: str, e
     end = Query(SchemaCall(SchemaRequest(ending)), Caller(path=("copy",)))
     assert 200 == site.outcome(end).http_status
     assert copy.audience == site.run(AUDIENCE, "copy")
+
+
+@pytest.mark.parametrize("ending", [None, "commit", "abandon"])
+def test_deepest_definition_that_can_be_staged_is_loaded(site: Site, ending: str | None) -> None:
+    """The stored version of a staged definition has one more level than the definition."""
+    site.run("Database.create({ name: 'deep', typechecked: false }).name")
+
+    def call(action: str, text: str = "", *, staged: bool = False) -> int:
+        request = SchemaRequest(action, (("main.fsl", text),) if text else (), staged=staged)
+        return int(site.outcome(Query(SchemaCall(request), Caller(path=("deep",)))).http_status)
+
+    def stages(depth: int) -> bool:
+        steps = f"add .b\n backfill .b = Array.sequence(0, {depth}).fold(1, (a, _) => [a])"
+        text = f"collection A {{ a: Int?\n b: Any\n migrations {{ {steps} }} }}"
+        return call("update", text, staged=True) == 200
+
+    assert 200 == call("update", "collection A { a: Int? }")
+    site.run("A.create({}).id", "deep")
+    assert 240 < next(filter(stages, range(251, 0, -1))) < 251
+    assert ending is None or 200 == call(ending)
+
+    site.backup().to(site, "deep", "copy").run()
+
+    assert 1 == site.run("A.all().count()", "copy")
+
+
+def test_largest_metadata_with_transaction_times_is_loaded(site: Site) -> None:
+    times = "Array.sequence(0, 9_990).map(_ => TransactionTime())"
+    data = f"{{ times: {times}, padding: ''.padEnd(230_000, 'a') }}"
+    site.run("Database.create({ name: 'parent' }).name")
+    site.run(f"Database.create({{ name: 'child', data: {data} }}).name", "parent")
+
+    site.backup().to(site, "parent", "copy").run()
+
+    assert 9_990 == site.run("Database.byName('child')!.data!.times.length", "copy")

@@ -44,7 +44,7 @@ from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.store.catalog.databases import NUMBER_MAX
 from faunadb.store.catalog.definitions import MIGRATION_VALUES_MAX
 from faunadb.store.catalog.index_backfill import REASON_CHARACTERS_MAX
-from faunadb.store.catalog.writer import check_metadata_size
+from faunadb.store.catalog.writer import METADATA_BYTES_MAX, check_metadata_size
 from faunadb.store.indexes.reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import prefix_of
@@ -73,6 +73,8 @@ Name = Annotated[str, msgspec.Meta(max_length=NAME_CHARACTERS_MAX)]
 _SOURCES = SystemCollection.SCHEMA_SOURCE
 _DEFINITIONS = (*STAGED_COLLECTIONS, _SOURCES)
 _PARSED = (SystemCollection.COLLECTION, SystemCollection.FUNCTION, SystemCollection.ROLE)
+# A write measures each `TransactionTime()` as a placeholder, which is shorter than its time.
+_STORED_METADATA_BYTES_MAX = 2 * METADATA_BYTES_MAX
 _PLAIN_TYPES = frozenset({type(None), bool, float, str, bytes, list, Ref, TransactionTime, Uuid})
 
 
@@ -151,7 +153,11 @@ class DefinitionChecker:
         if raw[0] != mvcc.LIVE:
             raise Malformed("it has a TTL, or is imported or compressed")
         fields: Fields = mvcc.decode_fields(raw, ts)
-        _check_storable(fields)
+        if coll == SystemCollection.COLLECTION and STAGED in fields:  # Each part has the limits.
+            _check_storable(fields[STAGED])
+            _check_storable({name: value for name, value in fields.items() if name != STAGED})
+        else:
+            _check_storable(fields)
         if mvcc.encode_version(mvcc.decode_fields(raw, None), None) != raw:
             raise Malformed("it is not encoded as the store encodes it")  # such as repeated fields
         if coll == _SOURCES:
@@ -198,7 +204,7 @@ class DefinitionChecker:
         rt = Runtime(view, Context(), compiler_of(view.schema), steps_left=STEPS_IN_WORKER)
         unchanged = Document(coll, doc_id, None, fields)
         validate_definition(rt, coll, fields, unchanged, "restore", "the definition")
-        check_metadata_size(coll, fields.get("data"))
+        check_metadata_size(coll, fields.get("data"), _STORED_METADATA_BYTES_MAX)
 
 
 def check_schema(reader: Reader, number: int) -> None:
