@@ -19,6 +19,7 @@ import click
 from click.core import ParameterSource
 
 from faunadb.cli.options import option_group
+from faunadb.trust import verifying_context
 
 if TYPE_CHECKING:
     import httpx
@@ -62,7 +63,7 @@ class Connection:
         """Return the context that verifies the server, or None for a plain HTTP endpoint."""
         if not self.endpoint.startswith("https:"):
             return None
-        context = ssl.create_default_context(cadata=self.ca_pem or None)
+        context = verifying_context(self.ca_pem or None)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         return context
 

@@ -27,6 +27,7 @@ from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
+from faunadb.trust import verifying_context
 
 CACHE_TTL_S = 3600.0
 REFETCH_INTERVAL_S = 30.0  # minimum time between two fetches of one URI
@@ -149,7 +150,7 @@ class KeySets:
         allowed: tuple[str, ...] = (),
     ) -> None:
         self._now_s = now_s
-        self._tls = tls
+        self._tls = tls or verifying_context()
         self._destinations = Destinations(allowed)
         self._shares = Shares(WAITING_MAX)
         self._sets: dict[str, KeySet] = {}
@@ -247,7 +248,7 @@ class KeySets:
         resolver: Any = _PinnedResolver(addresses) if addresses and not proxy else None
         async with (
             aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._tls or True, resolver=resolver),
+                connector=aiohttp.TCPConnector(ssl=self._tls, resolver=resolver),
                 auto_decompress=False,
             ) as session,
             session.get(

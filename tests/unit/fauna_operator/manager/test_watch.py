@@ -7,17 +7,11 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime, timedelta
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
 import pytest
 from aiohttp import web
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from fauna_operator.clients.kube import PATHS, Kube, connect
 from fauna_operator.manager import watch
@@ -28,6 +22,7 @@ from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.workqueue import WorkQueue
 from fauna_operator.settings import Settings
+from support.plain_certificates import context_without_key_identifiers
 
 HANG_S = 60.0
 NAMESPACE = "shop"
@@ -265,29 +260,6 @@ def test_kopf_receives_only_outlines_and_a_new_watch_asks_for_a_list(
     assert {PATHS[kind][1] for kind in WATCHED_CHILD_KINDS} == {
         path.rpartition("/")[2] for path, each in accepted.items() if "PartialObject" in each
     }
-
-
-def context_without_key_identifiers(folder: Path) -> ssl.SSLContext:
-    """Return a server's context with certificates like those of early Kubernetes versions."""
-    ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
-    ca_name, name = (x509.Name.from_rfc4514_string(f"CN={each}") for each in ("ca", "server"))
-    now, day = datetime.now(UTC), timedelta(days=1)
-    address = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
-    for file, subject, owner, extension in (
-        ("ca.crt", ca_name, ca_key, x509.BasicConstraints(ca=True, path_length=None)),
-        ("tls.crt", name, key, address),
-    ):
-        serial = x509.random_serial_number()
-        builder = x509.CertificateBuilder(
-            ca_name, subject, owner.public_key(), serial, now - day, now + day
-        )
-        certificate = builder.add_extension(extension, critical=True).sign(ca_key, SHA256())
-        (folder / file).write_bytes(certificate.public_bytes(Encoding.PEM))
-    key_text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    (folder / "tls.key").write_bytes(key_text)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
-    return context
 
 
 def test_api_server_certificate_needs_no_key_identifiers(tmp_path: Path) -> None:
