@@ -30,8 +30,11 @@ _TIME = re.compile(
     r"(?:([Zz])|([+-])(\d\d):?(\d\d)(?::(\d\d))?)",
     re.ASCII,
 )
-# The form that drivers and exports use, which `datetime` parses several times faster.
-_USUAL_TIME = re.compile(r"\d{4}-\d\d-\d\dT[012]\d:\d\d:\d\d(?:\.\d{1,6})?(?:Z|\+00:00)", re.ASCII)
+# The form that drivers and exports use, which `datetime` parses several times faster. It excludes
+# the hour 24, whose treatment depends on the version of Python.
+_USUAL_TIME = re.compile(
+    r"\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):\d\d:\d\d(?:\.\d{1,6})?(?:Z|\+00:00)", re.ASCII
+)
 _UNIX_EPOCH, _MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), timedelta(microseconds=1)
 
 

@@ -50,6 +50,7 @@ def test_time_is_parsed_and_formatted_in_utc(text: str, formatted: str) -> None:
         "2023-00-01T00:00:00Z",
         "2023-01-32T00:00:00Z",
         "2023-01-01T24:00:01Z",
+        "2023-01-00T24:00:00Z",  # The parser of Python 3.14 accepts it.
         "2023-01-01T25:00:00Z",
         "2023-01-01T00:60:00Z",
         "2023-01-01T00:00:60Z",
