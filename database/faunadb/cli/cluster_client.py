@@ -84,7 +84,9 @@ def discover(connection: Connection, *, members: bool) -> tuple[list[str], int]:
             return endpoints, 0
         clock_offset_us = cluster.time_us - time.time_ns() // 1000
         scheme = connection.endpoint.partition(":")[0]
-        for endpoint in (each.endpoint for each in cluster.members if members):
+        # A lone member in a container lists an address of this machine, which must get no secret.
+        listed = cluster.members if members and len(cluster.members) > 1 else []
+        for endpoint in (each.endpoint for each in listed):
             if endpoint not in endpoints and endpoint.startswith(f"{scheme}:"):
                 other = describe(endpoint)
                 if other is not None and other.cluster_id == cluster.cluster_id:

@@ -45,6 +45,15 @@ def test_discovery_keeps_only_the_members_of_the_same_cluster_that_respond() -> 
     assert ["https://a", "https://b"] == endpoints
 
 
+def test_address_that_a_lone_member_lists_gets_no_secret() -> None:
+    lone = cluster_of("http://127.0.0.1:8443")
+
+    with patch.object(httpx.HTTPTransport, "handle_request", return_value=lone) as send:
+        discover(Connection("http://container", "secret"), members=True)
+
+    assert ["container"] == [call.args[0].url.host for call in send.call_args_list]
+
+
 @pytest.mark.parametrize(
     ("status", "expected"), [(409, "aaa"), (440, "aaa"), (429, "abb"), (502, "abb"), (503, "abb")]
 )
