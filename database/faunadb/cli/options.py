@@ -32,6 +32,26 @@ class Duration(click.IntRange):
         return f"{self.min}s to {self.max}s"
 
 
+class _Int64(click.IntRange):
+    """A whole number that can be stored. The help omits that maximum."""
+
+    def __init__(self, lowest: int, highest: int = 2**63 - 1) -> None:
+        super().__init__(lowest, highest)
+
+    def _describe_range(self) -> str:
+        return f"x>={self.min}"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if self.max is not None and click.INT.convert(value, param, ctx) > self.max:
+            self.fail(f"{value} is too large. Check its unit; the limit is {self.max}.", param, ctx)
+        return super().convert(value, param, ctx)
+
+
+POSITIVE = _Int64(1)
+# Document IDs end in the year 2291, so a time in nanoseconds would make a cluster unusable.
+MICROSECONDS = _Int64(0, 10**16)
+
+
 def option_group(*options: Decorator) -> Decorator:
     """Return a decorator that adds the options and arguments to a command, in this order."""
 

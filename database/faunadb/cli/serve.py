@@ -9,6 +9,7 @@ import click
 import msgspec
 import uvloop
 
+from faunadb.cli.options import MICROSECONDS, POSITIVE
 from faunadb.cli.program import run_program
 from faunadb.model.role import SITE_CHARACTERS_MAX, Role
 from faunadb.raft.entries import MemberId
@@ -99,13 +100,13 @@ JWKS_ALLOW_OPTION = click.option(
 @click.option(
     "--incarnation",
     required=True,
-    type=click.IntRange(min=1),
+    type=POSITIVE,
     help="Incarnation of the cluster: 1 for a new cluster, higher after each restore or recovery.",
 )
 @click.option(
     "--member-id",
     required=True,
-    type=click.IntRange(min=1),
+    type=POSITIVE,
     help="ID of this member. An ID must never be reused within a cluster.",
 )
 @click.option(
@@ -171,17 +172,17 @@ JWKS_ALLOW_OPTION = click.option(
 )
 @click.option(
     "--from-incarnation",
-    type=click.IntRange(min=1),
+    type=POSITIVE,
     help="With --recover-single: the incarnation that lost its quorum.",
 )
 @click.option(
     "--to-incarnation",
-    type=click.IntRange(min=1),
+    type=POSITIVE,
     help="With --recover-single: the new incarnation. Must equal --incarnation.",
 )
 @click.option(
     "--min-timestamp",
-    type=click.IntRange(min=0),
+    type=MICROSECONDS,
     metavar="MICROSECONDS",
     help="With --recover-single: start transaction timestamps above this value. Use the "
     "highest ts_ceiling that any lost member reported.",

@@ -7,7 +7,15 @@ import click
 import msgspec
 
 from faunadb.cli.groups import Group, examples
-from faunadb.cli.options import Decorator, Duration, min_idle_option, option_group, retry_option
+from faunadb.cli.options import (
+    MICROSECONDS,
+    POSITIVE,
+    Decorator,
+    Duration,
+    min_idle_option,
+    option_group,
+    retry_option,
+)
 from faunadb.cli.output import format_option, json_only_option
 
 _DIRECTORY = click.Path(file_okay=False, path_type=Path)
@@ -308,14 +316,14 @@ def verify(**options: Any) -> None:
 @click.option(
     "--incarnation",
     required=True,
-    type=click.IntRange(min=1),
+    type=POSITIVE,
     help="Incarnation of the restored cluster. For a restore in place, it must be higher "
     "than every earlier one.",
 )
 @click.option(
     "--member-id",
     required=True,
-    type=click.IntRange(min=1),
+    type=POSITIVE,
     help="ID of the restored member. The cluster must never have used it.",
 )
 @click.option(
@@ -325,7 +333,7 @@ def verify(**options: Any) -> None:
 )
 @click.option(
     "--min-timestamp",
-    type=click.IntRange(min=0),
+    type=MICROSECONDS,
     default=0,
     metavar="MICROSECONDS",
     help="Start transaction timestamps above this value. For a restore in place, use the "
