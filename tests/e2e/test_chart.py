@@ -105,6 +105,12 @@ def test_crds_are_upgraded_by_helm_4_and_survive_uninstall(
         assert before == database.resource()["metadata"]["uid"]
         release.upgrade()
         assert "Reason" in columns(kubernetes)
+
+        kubernetes.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(crd_file))
+        with pytest.raises(CommandFailed, match="conflict"):
+            release.upgrade()
+        release.upgrade(flags=["--force-conflicts"])  # as the installation guide advises
+        assert "Reason" in columns(kubernetes)
     finally:
         release.clean_up()
         deploy.install_crds(kubernetes)

@@ -8,7 +8,7 @@ Note: the fixture applies the CRDs with kubectl, so a release is installed with 
 import contextlib
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -59,12 +59,12 @@ class Release:
         helm = self.helm_program or program(HELM)
         return run(helm, *command, environment=self.environment, seconds_max=TIMEOUT_S)
 
-    def upgrade(self, *settings: str, chart: Path = CHART) -> str:
+    def upgrade(self, *settings: str, chart: Path = CHART, flags: Sequence[str] = ()) -> str:
         """Install or upgrade with the image built from this checkout, and return Helm's output."""
         repository, _, tag = self.cluster.images[NAME].rpartition(":")
         values = [f"image.repository={repository}", *settings]
         return self.helm(
-            *("upgrade", "--install", NAME, str(chart), "--take-ownership"),
+            *("upgrade", "--install", NAME, str(chart), "--take-ownership", *flags),
             *("--wait", "--timeout", "240s", "--set-string", f"image.tag={tag}"),
             *(argument for each in values for argument in ("--set", each)),
         )
