@@ -219,7 +219,8 @@ class Report:
         return (
             f"{summary}\n\nMeasured on commit `{publication.commit(part)}`, with all servers and "
             f"clients on one machine with {part['machine']['processors']} cores.\n"
-            f"The scans read {part['large_documents']:,} documents. An empty cell was not measured."
+            f"Large collections have {part['large_documents']:,} documents. Empty cells were not "
+            "measured."
             f"\n{MORE_CORES}"
         )
 
