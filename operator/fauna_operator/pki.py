@@ -12,8 +12,9 @@ holds `next.crt` and `next.key`, or `previous.crt`, and the rotation's state.
 import re
 import ssl
 import tempfile
-from base64 import b64decode
+from base64 import b64decode, encodebytes
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
@@ -34,6 +35,7 @@ CA_VALIDITY_DAYS = 3650
 CERTIFICATE_VALIDITY_DAYS = 90
 BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
 PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC )?PRIVATE KEY-----([^-]{1,16384})-----END ")
+KEY_LABELS = (b"PRIVATE KEY", b"RSA PRIVATE KEY", b"EC PRIVATE KEY")
 # The encoded object identifiers of DSA and Diffie-Hellman keys, which TLS 1.3 cannot use.
 COSTLY_ALGORITHMS = ("06072a8648ce380401", "06092a864886f70d010301", "06072a8648ce3e0201")
 
@@ -261,7 +263,15 @@ def _load_key(pem: bytes) -> PrivateKeyTypes:
     der = b64decode(match[1]) if match else b""
     if any(bytes.fromhex(each) in der for each in COSTLY_ALGORITHMS):
         raise ValueError("DSA and Diffie-Hellman keys are not supported; use RSA or ECDSA")
-    return serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
+    # The DER loader would also try DSA's own format, which has no object identifier. A PEM label
+    # selects one format. Each is tried, because some tools write the wrong label.
+    for label in KEY_LABELS:
+        block = b"-----BEGIN %b-----\n%b-----END %b-----\n" % (label, encodebytes(der), label)
+        with suppress(ValueError):
+            return serialization.load_pem_private_key(
+                block, None, unsafe_skip_rsa_key_validation=True
+            )
+    raise ValueError("the key is not in the PKCS #8, PKCS #1 or SEC 1 format")
 
 
 def _fingerprint(certificate: x509.Certificate) -> str:

@@ -176,6 +176,18 @@ def test_keys_of_the_usual_kinds_and_formats_are_read() -> None:
         assert "does not match" in pki.key_pair_error(pair, NOW)
 
 
+@pytest.mark.parametrize("label", [b"", b"RSA ", b"EC "])
+def test_label_of_a_key_does_not_decide_whether_it_is_read(label: bytes) -> None:
+    certificate = pki.create_ca("orders", NOW).certificate
+    key = ec.generate_private_key(ec.SECP256R1())
+    text = b"-----BEGIN %bPRIVATE KEY-----\n%b-----END %bPRIVATE KEY-----\n"
+    for encoding in (PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL):
+        body = encodebytes(key.private_bytes(Encoding.DER, encoding, NoEncryption()))
+        pair = pki.KeyPair(certificate, text % (label, body, label))
+
+        assert "does not match" in pki.key_pair_error(pair, NOW)
+
+
 def _der(tag: int, *parts: bytes | int) -> bytes:
     body = b"".join(
         each if isinstance(each, bytes) else _der(2, each.to_bytes(each.bit_length() // 8 + 1))
