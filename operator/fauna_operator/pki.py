@@ -220,9 +220,12 @@ def key_pair_error(pair: KeyPair, now: float) -> str:
     try:
         certificate = x509.load_pem_x509_certificate(pair.certificate)
         key = _load_key(pair.key)
+        if _has_costly_key(certificate.tbs_certificate_bytes):
+            return "contains a certificate for a DSA or Diffie-Hellman key; use RSA, ECDSA or EdDSA"
+        public_key = certificate.public_key()
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return "does not contain a PEM-encoded certificate and an RSA, ECDSA or EdDSA key"
-    if certificate.public_key() != key.public_key():
+    if public_key != key.public_key():
         return "contains a key that does not match its certificate"
     if certificate.not_valid_after_utc.timestamp() < now:
         expiry = certificate.not_valid_after_utc
@@ -261,7 +264,7 @@ def _load_key(pem: bytes) -> PrivateKeyTypes:
     """
     match = PRIVATE_KEY.search(pem)
     der = b64decode(match[1]) if match else b""
-    if any(bytes.fromhex(each) in der for each in COSTLY_ALGORITHMS):
+    if _has_costly_key(der):
         raise ValueError("DSA and Diffie-Hellman keys are not supported; use RSA or ECDSA")
     # The DER loader would also try DSA's own format, which has no object identifier. A PEM label
     # selects one format. Each is tried, because some tools write the wrong label.
@@ -274,12 +277,19 @@ def _load_key(pem: bytes) -> PrivateKeyTypes:
     raise ValueError("the key is not in the PKCS #8, PKCS #1 or SEC 1 format")
 
 
+def _has_costly_key(der: bytes) -> bool:
+    """Return whether loading the public or private key in `der` could test large primes."""
+    return any(bytes.fromhex(each) in der for each in COSTLY_ALGORITHMS)
+
+
 def _fingerprint(certificate: x509.Certificate) -> str:
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
 def _signed(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
     """Return whether `certificate` names the key of `ca`. The signature is not verified."""
+    if _has_costly_key(ca.tbs_certificate_bytes):
+        return False
     key_id = x509.SubjectKeyIdentifier.from_public_key(ca.public_key()).digest
     return any(
         isinstance(each.value, x509.AuthorityKeyIdentifier) and each.value.key_identifier == key_id

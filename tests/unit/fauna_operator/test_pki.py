@@ -229,3 +229,34 @@ def test_key_in_a_users_secret_cannot_block_the_operator(kind: str) -> None:
         pki.issue(pair, cluster_id=ID, names=(), now=NOW)
 
     assert time.thread_time() - started_s < 0.3
+
+
+COSTLY_PARAMETERS: dict[str, tuple[str, *tuple[int, ...]]] = {
+    "dsa": ("2a8648ce380401", 2**9689 - 1, 2**4423 - 1, 3),
+    "dh": ("2a864886f70d010301", 2**4423 - 1, 2),
+    "dh x9.42": ("2a8648ce3e0201", 2**4423 - 1, 2, 2**4422 - 1),
+}
+
+
+def _certificate_with(algorithm: str, *parameters: int) -> bytes:
+    """Return an unsigned certificate whose public key has these parameters."""
+    identifier = _der(0x30, _der(6, bytes.fromhex(algorithm)), _der(0x30, *parameters))
+    key = _der(0x30, identifier, _der(3, b"\0", 5))
+    ecdsa, name = bytes.fromhex("300a06082a8648ce3d040302"), b"\x30\x00"
+    validity = _der(0x30, _der(0x17, b"270101000000Z"), _der(0x17, b"370101000000Z"))
+    body = _der(0x30, _der(0xA0, 2), 1, ecdsa, name, validity, name, key)
+    return ssl.DER_cert_to_PEM_cert(_der(0x30, body, ecdsa, _der(3, b"\0"))).encode()
+
+
+@pytest.mark.parametrize("kind", COSTLY_PARAMETERS)
+@pytest.mark.alone
+def test_certificate_in_a_users_secret_cannot_block_the_operator(kind: str) -> None:
+    costly = _certificate_with(*COSTLY_PARAMETERS[kind])
+    ca = pki.create_ca("a", NOW)
+    member = pki.issue(ca, cluster_id=ID, names=(HOST,), now=NOW)
+    started_s = time.thread_time()
+
+    assert "DSA or Diffie-Hellman" in pki.key_pair_error(pki.KeyPair(costly, ca.key), NOW)
+    assert pki.inspect(member.certificate, costly + ca.certificate).issuer
+
+    assert time.thread_time() - started_s < 0.3
