@@ -111,7 +111,8 @@ def _surplus(observed: Observation, now: float) -> Iterator[Expire]:
                 for first, last in windows
                 if first / 1e6 <= end + CLOCK_MARGIN_S and start <= last / 1e6
             }
-            if position >= HISTORY_MAX and uses <= covered and not backup.spec.keep:
+            is_protected = backup.spec.keep or backup.name in observed.in_use
+            if position >= HISTORY_MAX and uses <= covered and not is_protected:
                 why = "no recoverable range depends on it"
                 yield Expire(backup.name, backup.uid, backup.resource_version, why)
             covered |= uses

@@ -9,8 +9,8 @@ from fauna_operator.clients.archiver_api import ReadReport, find_report
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import active_restores, is_exclusive
+from fauna_operator.controllers.archive import base_backups, recovery_time
 from fauna_operator.controllers.archive.model import Observation
-from fauna_operator.controllers.archive.recovery_time import HISTORY_MAX
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
 from fauna_operator.model.api.cluster.status import cluster_status
@@ -83,7 +83,10 @@ async def observe(
     except (Refused, Unreachable) as error:
         why = f"the operator has no status from Deployment {desired.name}-archive: {error}"
         return msgspec.structs.replace(observed, no_report=why)
-    can_expire = sum(backup.is_automatic for backup in observed.backups) > HISTORY_MAX
+    can_expire = (
+        sum(backup.is_automatic for backup in observed.backups) > recovery_time.HISTORY_MAX
+        or len(observed.base_backups) > base_backups.HISTORY_MAX
+    )
     restores = await active_restores(kube, namespace) if can_expire else []
     in_use = frozenset(backup_in_use(each).backup_name for each in restores)
     return msgspec.structs.replace(observed, report=report, in_use=in_use)

@@ -297,6 +297,28 @@ def test_only_base_backups_that_nothing_needs_are_deleted() -> None:
     assert kept == unexpired(cluster)
 
 
+def test_base_backup_is_kept_while_a_pending_restore_names_it() -> None:
+    """The backup is usable, but its range is not among those that the status lists."""
+    cluster = ArchivedCluster(archive=ENABLED)
+    for number in range(HISTORY_MAX):
+        add_backup(cluster, f"new-{number}", -100, base=True)
+    add_backup(cluster, "named", -5000, base=True)
+    newer = ((at, at) for at in range(-100, -100 + RANGES_MAX))
+    cluster.recovery = {"reason": "", "windows": windows((-9000, -8000), (-5000, -4000), *newer)}
+    spec = {
+        "source": {"backupRef": {"name": "named"}},
+        "target": {"inPlace": {"clusterRef": {"name": "other"}}},
+    }
+    cluster.env.put({"kind": "FaunaRestore", "metadata": {"name": "queued"}, "spec": spec})
+
+    cluster.reconcile()
+    assert "named" in unexpired(cluster)
+
+    cluster.env.remove("FaunaRestore", "queued")
+    cluster.reconcile()
+    assert "named" not in unexpired(cluster)
+
+
 def test_older_backup_does_not_stand_in_for_a_lost_newest_one() -> None:
     cluster = ArchivedCluster()
     add_backup(cluster, "older", -3600)
