@@ -15,6 +15,7 @@ from fauna_operator.model import names
 from fauna_operator.model.api.cluster.status import cluster_status, recorded_role, stored_role
 from fauna_operator.model.api.common import stored_status
 from fauna_operator.model.api.role_change import RoleChangeStatus, RoleOperation
+from fauna_operator.model.api.units import format_duration
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason, RoleChangePhase
 from fauna_operator.model.objects import Object
@@ -33,7 +34,8 @@ timeout_option = click.option(
     type=Duration(min=1),
     default="10m",
     show_default=True,
-    help="The time after which the request fails. Ctrl-C withdraws it earlier.",
+    help="The time after which the request fails, and the longest wait for a demotion token. "
+    "Ctrl-C withdraws the request earlier.",
 )
 request_options = option_group(timeout_option, no_wait_option)
 ClusterCheck = Callable[[Object], bool]
@@ -65,10 +67,11 @@ def last_change_code(cluster: Object) -> str:
     return history[-1].code if history else ""
 
 
-def await_token(kubectl: Kubectl, name: str, code: str = "") -> str:
-    """Return the token of a demoted cluster once it is published. Raises `Refused` without one.
+def await_token(kubectl: Kubectl, name: str, timeout_s: int, code: str = "") -> str:
+    """Return the token of a demoted cluster once it is published.
 
     With `code`, the token must be that of the demotion which was confirmed with this code.
+    Raises `Refused` if there will be no such token, or if there is none after `timeout_s`.
     """
 
     def has_ended(cluster: Object) -> bool:
@@ -81,7 +84,16 @@ def await_token(kubectl: Kubectl, name: str, code: str = "") -> str:
         expects_none = ready is not None and ready in (Reason.SPEC_CONTRADICTS_ROLE, replaying)
         return expects_none or not stored_role(status).awaits_token
 
-    cluster = wait_with_progress(lambda: kubectl.get(CLUSTER, name), has_ended)
+    try:
+        cluster = wait_with_progress(
+            lambda: kubectl.get(CLUSTER, name), has_ended, timeout_s=timeout_s
+        )
+    except TimeoutError as progress:
+        raise Refused(
+            f"{name} is demoted and refuses writes, but has published no token within "
+            f"{format_duration(timeout_s)} ({progress}). Check its archiver with kubectl fauna "
+            f"status {name}, and run this command again."
+        ) from None
     if code and code != last_change_code(cluster):
         raise Refused(
             f"{name} was demoted, but has changed its role again; see kubectl fauna status {name}"

@@ -1,5 +1,6 @@
 """The polling loop with which commands follow an operation and print its progress."""
 
+import math
 import sys
 import time
 from collections.abc import Callable
@@ -32,11 +33,13 @@ def wait_with_progress(
     is_done: Callable[[Object], bool],
     describe: Callable[[Object], str] = output.progress,
     is_seen: Callable[[Object], bool] = is_observed,
+    timeout_s: float = math.inf,
 ) -> Object:
     """Poll a resource until `is_done`, printing its progress, and return its final version.
 
     API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
     While the resource does not satisfy `is_seen`, the progress explains what the operator needs.
+    Raises `TimeoutError` with the last line of progress after `timeout_s`.
     """
     started_s = last_success_s = time.monotonic()
     printed = ""
@@ -58,6 +61,8 @@ def wait_with_progress(
             is_unseen = last_success_s - started_s >= UNSEEN_S_MAX and not is_seen(resource)
             line = _unseen_advice(resource) if is_unseen else describe(resource)
         now = time.monotonic()
+        if now - started_s >= timeout_s:
+            raise TimeoutError(line)
         if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
             click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
             printed = line

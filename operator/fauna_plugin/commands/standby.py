@@ -113,7 +113,7 @@ def demote(kubectl: Kubectl, name: str, timeout_s: int, *, force: bool, no_wait:
         return
     advice = "Run this command again for its token, or run kubectl fauna standby undo-demotion."
     with on_interrupt(lambda: f"{name} is already demoted, and refuses writes. {advice}"):
-        token = await_token(kubectl, name)
+        token = await_token(kubectl, name, timeout_s)
     click.echo(f"{name} is demoted, and all of its writes are archived. Its token is:", err=True)
     show_result({**result, "token": token}, token)
 

@@ -212,14 +212,15 @@ class _Switchover:
         self._demotion.confirm()
         self._demotion.await_result(until=is_standby)
         self._unfinished.remove(self._demotion)
-        token = await_token(source.kubectl, source.name, self._demotion.code)
+        token = await_token(source.kubectl, source.name, self._timeout_s, self._demotion.code)
         click.echo(f"All writes are archived. Promoting {target}", err=True)
         self._promotion.confirm(token=token)
 
     def _resume(self) -> None:
         source = self._source
         click.echo(f"{source} is already demoted. Promoting {self._target}", err=True)
-        token = await_token(source.kubectl, source.name, last_change_code(source.cluster))
+        code = last_change_code(source.cluster)
+        token = await_token(source.kubectl, source.name, self._timeout_s, code)
         self._offer(self._promotion, token=token)
         self._promotion.confirm()
 

@@ -224,6 +224,29 @@ def test_suspended_command_does_not_use_the_token_of_a_later_demotion(
     assert [] == writable(terminal.world)
 
 
+def test_timeout_limits_the_wait_for_the_token(terminal: Terminal) -> None:
+    east = terminal.world.sites[EAST]
+
+    def stop_archiver_after_the_offers() -> None:
+        if any(east.objects[KIND, each]["spec"].get("confirm") for each in east.names_of(KIND)):
+            east.archives_from_s = float("inf")
+
+    terminal.on_step = stop_archiver_after_the_offers
+    for _ in ("first run", "resumed run"):
+        started_s = east.now()
+        with pytest.raises(Refused, match=r"(?s)no token within 1m.*undo-demotion"):
+            switch(terminal, EAST, "--timeout=1m")
+        assert 60 <= east.now() - started_s < 120
+    with pytest.raises(Refused, match=r"no token within 10s.*run this command again"):
+        run(terminal, EAST, "demote", "--timeout=10s")
+    assert [] == writable(terminal.world)
+
+    terminal.on_step = lambda: None
+    east.archives_from_s = 0
+    switch(terminal)
+    assert_switched_once(terminal.world)
+
+
 def test_promotion_is_not_offered_ahead_while_the_fencing_record_is_unusable() -> None:
     with new_terminal(is_fenced=True) as terminal:
         world, west = terminal.world, terminal.world.sites[WEST]
