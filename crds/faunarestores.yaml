@@ -601,7 +601,7 @@ spec:
                     description: >-
                       A time at which the cluster no longer accepted writes. In a dry run, the
                       time of the dry run. It comes from the operator's clock. If cluster time
-                      was ahead, as it is by about a minute after an earlier restore, a lost
+                      was ahead, as it is by about a minute for each recent restore, a lost
                       write can have a later transaction time.
                     type: string
                     format: date-time

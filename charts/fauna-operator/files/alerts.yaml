@@ -425,7 +425,7 @@ groups:
       - alert: FaunaClusterTimeOffset
         expr: |-
           abs(faunadb_cluster_time_offset_seconds) > 10 and faunadb_is_leader == 1
-          # An in-place restore sets cluster time ahead by up to a minute. A lead of 300 s ends within 2 h.
+          # Each in-place restore adds about a minute to cluster time. A lead of 300 s ends within 2 h.
           unless (
             faunadb_cluster_time_offset_seconds > 0 <= 300
             and on (namespace, fauna_dev_cluster) label_replace(

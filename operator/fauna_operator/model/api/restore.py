@@ -258,8 +258,8 @@ class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
 
     until: Annotated[Time, OPTIONAL]
     """A time at which the cluster no longer accepted writes. In a dry run, the time of the dry run.
-    It comes from the operator's clock. If cluster time was ahead, as it is by about a minute after
-    an earlier restore, a lost write can have a later transaction time."""
+    It comes from the operator's clock. If cluster time was ahead, as it is by about a minute for
+    each recent restore, a lost write can have a later transaction time."""
 
     @classmethod
     def between(cls, last_write_us: int, now: float) -> "DataLoss":
