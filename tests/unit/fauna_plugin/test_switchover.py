@@ -101,8 +101,11 @@ def test_switchover_has_a_short_pause_and_can_be_repeated(*, is_fenced: bool) ->
         assert "set its spec.standby.source" in result.stdout
         assert 1 >= ticks[ticks.index((WEST,)) + 1 :].count((WEST,)), "the report came late"
         assert PAUSE_TICKS_MAX >= len(ticks) - ticks.index(()) - 1
+        assert "already the primary" not in result.stderr
 
-        assert "west/orders" == json.loads(switch(terminal, EAST, "-o", "json").stdout)["primary"]
+        repeated = switch(terminal, EAST, "-o", "json")
+        assert "west is already the primary. Nothing is changed." in repeated.stderr
+        assert "west/orders" == json.loads(repeated.stdout)["primary"]
         assert_switched_once(terminal.world)
 
 
