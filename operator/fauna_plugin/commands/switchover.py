@@ -31,7 +31,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.model.role_changes import TERMINAL_PHASES
 from fauna_plugin import output
 from fauna_plugin.arguments import cluster_argument
-from fauna_plugin.kubectl import CLUSTER, ROLE_CHANGE, Kubectl, Refused
+from fauna_plugin.kubectl import CLUSTER, ROLE_CHANGE, Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import get_awake
 from fauna_plugin.role_change import (
     RoleChangeRequest,
@@ -153,7 +153,7 @@ def switchover(
     scope = {"namespace": namespace, "context": to_context}
     other = kubectl.with_options(**{key: value for key, value in scope.items() if value})
     source = _Site.read(kubectl, name)
-    target = _Site.read(other, target_name)
+    target = _read_target(other, target_name)
     is_begun = source.was_demoted_for(target) or source.follows(target)
     if is_begun and target.role.role == names.PRIMARY:
         click.echo(f"{target} is already the primary. Nothing is changed.", err=True)
@@ -242,6 +242,19 @@ class _Switchover:
             f"{self._source.command('standby undo-demotion')}"
         )
         return "\n".join((*outcomes, advice))
+
+
+def _read_target(kubectl: Kubectl, name: str) -> _Site:
+    """Read the cluster that `--to` names. Raises `Refused` if it does not exist."""
+    try:
+        return _Site.read(kubectl, name)
+    except NotFound:
+        context = f" in context {kubectl.context}" if kubectl.context else ""
+        raise Refused(
+            f"FaunaCluster {kubectl.namespace()}/{name} not found{context}. Nothing was changed. "
+            "Check --to and --to-context. A standby in another namespace needs --to "
+            f"NAMESPACE/CLUSTER. To list the clusters, run {kubectl.command_line('get', CLUSTER)}"
+        ) from None
 
 
 def _require_pair(source: _Site, target: _Site) -> None:

@@ -177,6 +177,16 @@ def test_obstacle_is_found_before_any_write_is_stopped(terminal: Terminal, messa
         assert {"Failed"} >= {site.change_status(each)["phase"] for each in site.names_of(KIND)}
 
 
+def test_unknown_standby_is_refused_with_advice(terminal: Terminal) -> None:
+    with pytest.raises(Refused) as refusal:
+        run(terminal, EAST, "switchover", "--to=ordres", f"--to-context={WEST}")
+
+    assert "FaunaCluster west/ordres not found in context west" in str(refusal.value)
+    assert "Check --to and --to-context" in str(refusal.value)
+    assert "--context west --namespace west get faunaclusters.fauna.dev" in str(refusal.value)
+    assert [] == terminal.world.sites[EAST].names_of(KIND)
+
+
 def test_no_write_is_stopped_while_the_operator_of_the_standby_is_down(terminal: Terminal) -> None:
     terminal.world.stop(WEST, "operator")
     terminal.on_step = raising(KeyboardInterrupt(), 40)
