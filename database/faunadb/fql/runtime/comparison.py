@@ -278,7 +278,8 @@ def sort_key(rt: Runtime, value: Any) -> Any:
     kind = type(value)
     if kind not in _NUMBERS and kind is not Time and (kind is not str or len(value) > STEP_BYTES):
         charge_value(rt, value)
-    return _sort_key(value)
+        return _nested_sort_key(rt, value)
+    return _scalar_sort_key(value)
 
 
 def has_free_sort_keys(values: list[Any]) -> bool:
@@ -315,12 +316,25 @@ def ranked_sort_key(values: list[Any], rank: int, *, descending: bool) -> Any:
     kinds = set(map(type, values))
     if kinds not in ({int}, {Time}):
         return None
-    return _sort_key(
+    return _scalar_sort_key(
         sorted(values, key=_nanos if Time in kinds else None, reverse=descending)[rank]
     )
 
 
-def _sort_key(value: Any) -> Any:
+def _nested_sort_key(rt: Runtime, value: Any) -> Any:
+    """Charge for each level when it is reached, because keys cost more than their size suggests."""
+    kind = type(value)
+    if kind is list:
+        rt.charge(len(value) >> 1)
+        return (_RANKS[list], tuple(_nested_sort_key(rt, item) for item in value))
+    if kind is dict:
+        rt.charge(len(value))
+        fields = ((utf16(key), _nested_sort_key(rt, value[key])) for key in sorted(value))
+        return (_RANKS[dict], tuple(fields))
+    return _scalar_sort_key(value)
+
+
+def _scalar_sort_key(value: Any) -> Any:
     kind = type(value)
     if kind is str:
         return (2, utf16(value))
@@ -328,10 +342,6 @@ def _sort_key(value: Any) -> Any:
         return (0, _number_key(value))
     rank = _SET_RANK if isinstance(value, SetValue) else _RANKS[kind]
     match value:
-        case list():
-            return (rank, tuple(_sort_key(item) for item in value))
-        case dict():
-            return (rank, tuple((utf16(key), _sort_key(value[key])) for key in sorted(value)))
         case bytes() | Time() | Date() | bool():
             return (rank, value)
         case Id():
