@@ -39,8 +39,8 @@ from faunadb.model.times import format_date, format_time
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid, utf16_length
 
 _COPIED_CHARS_PER_STEP = 256  # Each level of nesting copies the text of the levels inside it.
-# UTF-16 encodes a surrogate a hundred times as slowly as a character, also in each later use.
 _CLASSIFIED_CHARS_PER_STEP = 2  # Of a key that is not ASCII, to decide whether it needs quotes.
+# UTF-16 encodes a surrogate a hundred times as slowly as a character, also in each later use.
 _SURROGATE_STEPS = 2
 
 
@@ -112,6 +112,7 @@ def _debug(rt: Runtime, value: Any, *, nested: bool) -> str:
         return write(value)
     match value:
         case list():
+            rt.charge(len(value) >> 1)
             text = f"[{', '.join(_debug(rt, item, nested=nested) for item in value)}]"
         case dict():
             text = _object(rt, value, nested=nested)
@@ -128,7 +129,8 @@ def _debug(rt: Runtime, value: Any, *, nested: bool) -> str:
 def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:
     if not value:
         return "{}"
-    rt.charge(sum(len(key) for key in value if not key.isascii()) // _CLASSIFIED_CHARS_PER_STEP)
+    classified_chars = sum(len(key) for key in value if not key.isascii())
+    rt.charge(len(value) + classified_chars // _CLASSIFIED_CHARS_PER_STEP)
     parts = [f"{format_key(key)}: {_debug(rt, item, nested=nested)}" for key, item in value.items()]
     return f"{{ {', '.join(parts)} }}"
 

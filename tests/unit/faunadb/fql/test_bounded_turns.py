@@ -290,6 +290,8 @@ def test_every_column_form_checks_the_time(store: EngineStore, node: type) -> No
         ("Credential.all().first().verify(v0)", ["$long"]),
         ("v0 < v1", ["$fewHalves", "$fewHalves"]),
         ("v0 < v1", ["$wide", "$wide"]),
+        ("dbg(v0)", ["$keyed"]),
+        ("dbg(v0)", ["$wide"]),
         ("Role.firstWhere(v0)", ["(x => x)"]),
         ("v0.toString()", ["[$long]"]),
         ("C.where(.a == 1 && .b > v0).count()", ["$long"]),
