@@ -79,7 +79,8 @@ def masked(text: str) -> str:
     """
     if _IS_NATIVE or text.isascii():
         return text
-    return text.translate({ord(char): _stand_in(char) for char in set(text)})
+    changes = {ord(char): other for char in set(text) if (other := _stand_in(char)) != char}
+    return text.translate(changes) if changes else text
 
 
 def _stand_in(char: str) -> str:
