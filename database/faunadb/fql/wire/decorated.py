@@ -16,7 +16,7 @@ Note: doubles are formatted as in Java (`1.0E10`), both here and in the tagged f
 import base64
 import io
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from faunadb.fql.wire.result import (
@@ -43,6 +43,7 @@ NON_FINITE_DOUBLES = {
 }
 _DOUBLES = {"NaN": "Math.NaN", "Infinity": "Math.Infinity", "-Infinity": "-Math.Infinity"}
 _INDENT = "  "
+_KEY_SLICE_CHARS = 4096
 _HEREDOC_DELIMITERS = ("END", *(f"END{number}" for number in range(10)))
 _ESCAPES = {
     "\\": "\\\\",  # This comes first, because the others add backslashes.
@@ -70,23 +71,37 @@ def quote(text: str) -> str:
 
 def format_key(name: str) -> str:
     """Quote an object key, unless it is a letter followed by letters, digits or `_`."""
-    known = masked(name)
-    return name if known[:1].isalpha() and known.replace("_", "a").isalnum() else quote(name)
+    return "".join(_key(name))
+
+
+def _key(name: str, before: str = "", after: str = "") -> Iterator[str]:
+    """Yield a formatted key between two texts.
+
+    Classifying characters that are not ASCII is slow. An empty piece separates the slices of a long
+    key, so that the caller can check the time.
+    """
+    is_bare = masked(name[:1]).isalpha()
+    for start in range(0, len(name), _KEY_SLICE_CHARS):
+        if start:
+            yield ""
+        part = name[start : start + _KEY_SLICE_CHARS]
+        is_bare = is_bare and masked(part).replace("_", "a").isalnum()
+    yield f"{before}{name if is_bare else quote(name)}{after}"
 
 
 def decorate(value: Result, indent: str = "") -> Iterator[str | None]:
     """Yield the text of a result in pieces. Raises `RecursionError` if it is nested too deeply."""
     match value:
         case list():
-            yield from _block("[", [("", element) for element in value], "]", indent)
+            yield from _block("[", [(None, element) for element in value], "]", indent)
         case dict():
-            yield from _block("{", [(_key(k), v) for k, v in value.items()], "}", indent)
+            yield from _block("{", value.items(), "}", indent)
         case DocumentResult():
             yield from _block("{", _document(value), "}", indent)
         case PageResult():
-            parts: list[tuple[str, Any]] = [("data: ", value.data)]
+            parts: list[tuple[str, Any]] = [("data", value.data)]
             if value.after is not None:
-                parts.append(("after: ", value.after))
+                parts.append(("after", value.after))
             yield from _block("{", parts, "}", indent)
         case str() if "\n" in value:
             yield from _heredoc(value, indent)
@@ -98,14 +113,18 @@ def decorate(value: Result, indent: str = "") -> Iterator[str | None]:
             yield _scalar(value)
 
 
-def _block(begin: str, parts: list[tuple[str, Any]], end: str, indent: str) -> Iterator[str | None]:
+def _block(
+    begin: str, parts: Collection[tuple[str | None, Any]], end: str, indent: str
+) -> Iterator[str | None]:
+    """Yield the fields of an object, or the elements of an array, whose names are None."""
     if not parts:
         yield begin + end
         return
     inner = indent + _INDENT
     yield begin
-    for nth, (label, value) in enumerate(parts):
-        yield f"{',' if nth else ''}\n{inner}{label}"
+    for nth, (name, value) in enumerate(parts):
+        separator = f"{',' if nth else ''}\n{inner}"
+        yield from (separator,) if name is None else _key(name, separator, ": ")
         yield from decorate(value, inner)
     yield f"\n{indent}{end}"
 
@@ -123,20 +142,16 @@ def _heredoc(text: str, indent: str) -> Iterator[str]:
     yield f"\n{indent}{delimiter}"
 
 
-def _key(name: str) -> str:
-    return f"{format_key(name)}: "
-
-
 def _document(doc: DocumentResult) -> list[tuple[str, Any]]:
     ts: Any = TransactionTime() if doc.ts is None else Time.from_micros(doc.ts)
     parts: list[tuple[str, Any]] = [
-        ("name: ", doc.name) if doc.id is None else ("id: ", str(doc.id)),
-        ("coll: ", ModuleResult(doc.coll)),
-        ("ts: ", ts),
+        ("name", doc.name) if doc.id is None else ("id", str(doc.id)),
+        ("coll", ModuleResult(doc.coll)),
+        ("ts", ts),
     ]
     if doc.ttl is not None:
-        parts.append(("ttl: ", doc.ttl))
-    return parts + [(_key(key), value) for key, value in doc.fields.items()]
+        parts.append(("ttl", doc.ttl))
+    return [*parts, *doc.fields.items()]
 
 
 def _scalar(value: Any) -> str:

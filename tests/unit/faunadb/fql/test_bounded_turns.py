@@ -68,6 +68,7 @@ def values(_copy: int) -> dict[str, Any]:
     """Return the values that the samples refer to. Each `_copy` has its own objects."""
     long, twin, similar = long_text(), long_text(), long_text("a")
     keyed, twin_keyed = {long: 1}, {twin: 1}
+    varied = "".join(map(chr, range(ord(WIDE), ord(WIDE) + CHARS // 2)))  # No character repeats.
     return {
         "long": long,
         "similar": similar,
@@ -82,6 +83,8 @@ def values(_copy: int) -> dict[str, Any]:
         "medium": "a" * 1000 + "b" + "a" * 1000,
         "blob": bytes(CHARS),
         "keyed": keyed,
+        "variedKey": {varied: 1},
+        "variedKeys": {varied[start : start + 20]: 1 for start in range(0, len(varied), 20)},
         "wide": dict.fromkeys(map(str, range(OVERDRAFT_STEPS * 4)), 1),
         "fewTwins": many(long, twin, 7),
         "twins": many(long, twin, STEPS_ON_LOOP - 100),
@@ -171,7 +174,7 @@ class Watch:
         return now_s * self._speed
 
 
-def longest_turn_s(store: EngineStore, text: str, run_s: float) -> float:
+def longest_turn_s(store: EngineStore, text: str, run_s: float, form: Format) -> float:
     """Evaluate a query with the limits of the event loop, and with `values` as its variables."""
     used = set(re.findall(r"\b([a-zA-Z]+)_([01])\b", text))
     arguments = {f"{name}_{copy}": values(int(copy))[name] for name, copy in used}
@@ -182,7 +185,7 @@ def longest_turn_s(store: EngineStore, text: str, run_s: float) -> float:
         patch.setattr(evaluate, "_variables", lambda *_: [*arguments.values()])
         schema_of = partial(store.world.schemas.at, stored, ts=ts)
         program = compile_query(text, schema_of(0), tuple(arguments))
-        prepared = PreparedQuery(text, program, (), arguments, Format.TAGGED)
+        prepared = PreparedQuery(text, program, (), arguments, form)
         gc.disable()
         watch = Watch(run_s)
         try:
@@ -198,11 +201,13 @@ def longest_turn_s(store: EngineStore, text: str, run_s: float) -> float:
     return watch.longest_s
 
 
-def long_turns(store: EngineStore, texts: Iterable[str], run_s: float = RUN_S) -> dict[str, str]:
+def long_turns(
+    store: EngineStore, texts: Iterable[str], run_s: float = RUN_S, form: Format = Format.TAGGED
+) -> dict[str, str]:
     """Return the queries that exceed `TURN_S_MAX` three times, because a busy CPU is slower."""
     found = {}
     for text in texts:
-        if all((turn_s := longest_turn_s(store, text, run_s)) > TURN_S_MAX for _ in range(3)):
+        if all((turn_s := longest_turn_s(store, text, run_s, form)) > TURN_S_MAX for _ in range(3)):
             found[text] = f"{turn_s:.2f} s"
     return found
 
@@ -303,6 +308,12 @@ def test_operation_that_once_failed_checks_the_time(
     store: EngineStore, expression: str, samples: list[str]
 ) -> None:
     assert {} == long_turns(store, in_every_form(expression, samples))
+
+
+@pytest.mark.parametrize("form", Format)
+@pytest.mark.parametrize("name", ["keyed", "variedKey", "variedKeys", "wide"])
+def test_encoding_of_keys_checks_the_time(store: EngineStore, name: str, form: Format) -> None:
+    assert {} == long_turns(store, [f"{name}_0"], CEILING_S, form)
 
 
 @pytest.mark.slow

@@ -97,6 +97,15 @@ def test_later_and_corrected_characters_have_their_former_properties() -> None:
         compile_pattern(r"\N{PINK HEART}", "")
 
 
+@pytest.mark.parametrize("length", [4095, 4096, 4097, 10_000])
+def test_last_character_of_a_long_key_decides_whether_it_is_quoted(length: int) -> None:
+    start = "ä" * length
+
+    assert f"{start}_1" == format_key(f"{start}_1")
+    assert f'"{start}\u1c89"' == format_key(f"{start}\u1c89")
+    assert f'"1{start}"' == format_key(f"1{start}")
+
+
 def test_stemmers_have_their_recorded_results() -> None:
     text = (
         "generously universities evening skis häusern informações continuellement книгами evlerde"
