@@ -7,6 +7,7 @@ the start of the string repeatedly, so `replaceAll` fails on it.
 """
 
 import unicodedata
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -223,7 +224,7 @@ def to_lower_case(rt: Runtime, this: str) -> str:
 
     "Emma".toLowerCase() // => "emma"
     """
-    return checked_string(rt, pinned(str.lower, this))
+    return _with_case(rt, str.lower, this)
 
 
 @method("String#", "toUpperCase", "() => String")
@@ -232,7 +233,16 @@ def to_upper_case(rt: Runtime, this: str) -> str:
 
     "Emma".toUpperCase() // => "EMMA"
     """
-    return checked_string(rt, pinned(str.upper, this))
+    return _with_case(rt, str.upper, this)
+
+
+CASED_CHARS_ON_LOOP_MAX = 16_000  # `pinned` takes about a microsecond for each distinct character
+
+
+def _with_case(rt: Runtime, mapping: Callable[[str], str], text: str) -> str:
+    if len(text) > CASED_CHARS_ON_LOOP_MAX and not text.isascii():
+        rt.require_worker()
+    return checked_string(rt, pinned(mapping, text))
 
 
 MARKS_ON_LOOP_MAX = 100  # in a row; normalization sorts them in quadratic time

@@ -83,6 +83,7 @@ def values(_copy: int) -> dict[str, Any]:
         "medium": "a" * 1000 + "b" + "a" * 1000,
         "blob": bytes(CHARS),
         "keyed": keyed,
+        "varied": varied,
         "variedKey": {varied: 1},
         "variedKeys": {varied[start : start + 20]: 1 for start in range(0, len(varied), 20)},
         "wide": dict.fromkeys(map(str, range(OVERDRAFT_STEPS * 4)), 1),
@@ -102,7 +103,7 @@ def values(_copy: int) -> dict[str, Any]:
 # `$name` stands for one of `values`. Neighbouring slots get different copies.
 STRINGS = [
     '"a"', "$long", "$similar", "$ascii", "$words", "$digits", "$spaces", "$marks", "$halves",
-    "$medium", "$shorter", '""',
+    "$medium", "$shorter", "$varied", '""',
 ]  # fmt: skip
 ARRAYS = [
     "[1]", "$fewTwins", "$twins", "$manyTwins", "$similars", "$objects", "$entries", "$numbers",
@@ -297,6 +298,8 @@ def test_every_column_form_checks_the_time(store: EngineStore, node: type) -> No
         ("v0 < v1", ["$wide", "$wide"]),
         ("dbg(v0)", ["$keyed"]),
         ("dbg(v0)", ["$wide"]),
+        ("v0.toLowerCase()", ["$varied"]),
+        ("v0.toUpperCase()", ["$varied"]),
         ("Role.firstWhere(v0)", ["(x => x)"]),
         ("v0.toString()", ["[$long]"]),
         ("C.where(.a == 1 && .b > v0).count()", ["$long"]),
