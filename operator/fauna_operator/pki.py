@@ -12,8 +12,9 @@ holds `next.crt` and `next.key`, or `previous.crt`, and the rotation's state.
 import re
 import ssl
 import tempfile
-from base64 import b64decode
+from base64 import b64decode, encodebytes
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
@@ -34,6 +35,7 @@ CA_VALIDITY_DAYS = 3650
 CERTIFICATE_VALIDITY_DAYS = 90
 BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
 PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC )?PRIVATE KEY-----([^-]{1,16384})-----END ")
+KEY_LABELS = (b"PRIVATE KEY", b"RSA PRIVATE KEY", b"EC PRIVATE KEY")
 # The encoded object identifiers of DSA and Diffie-Hellman keys, which TLS 1.3 cannot use.
 COSTLY_ALGORITHMS = ("06072a8648ce380401", "06092a864886f70d010301", "06072a8648ce3e0201")
 
@@ -218,9 +220,12 @@ def key_pair_error(pair: KeyPair, now: float) -> str:
     try:
         certificate = x509.load_pem_x509_certificate(pair.certificate)
         key = _load_key(pair.key)
+        if _has_costly_key(certificate.tbs_certificate_bytes):
+            return "contains a certificate for a DSA or Diffie-Hellman key; use RSA, ECDSA or EdDSA"
+        public_key = certificate.public_key()
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return "does not contain a PEM-encoded certificate and an RSA, ECDSA or EdDSA key"
-    if certificate.public_key() != key.public_key():
+    if public_key != key.public_key():
         return "contains a key that does not match its certificate"
     if certificate.not_valid_after_utc.timestamp() < now:
         expiry = certificate.not_valid_after_utc
@@ -259,9 +264,22 @@ def _load_key(pem: bytes) -> PrivateKeyTypes:
     """
     match = PRIVATE_KEY.search(pem)
     der = b64decode(match[1]) if match else b""
-    if any(bytes.fromhex(each) in der for each in COSTLY_ALGORITHMS):
+    if _has_costly_key(der):
         raise ValueError("DSA and Diffie-Hellman keys are not supported; use RSA or ECDSA")
-    return serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
+    # The DER loader would also try DSA's own format, which has no object identifier. A PEM label
+    # selects one format. Each is tried, because some tools write the wrong label.
+    for label in KEY_LABELS:
+        block = b"-----BEGIN %b-----\n%b-----END %b-----\n" % (label, encodebytes(der), label)
+        with suppress(ValueError):
+            return serialization.load_pem_private_key(
+                block, None, unsafe_skip_rsa_key_validation=True
+            )
+    raise ValueError("the key is not in the PKCS #8, PKCS #1 or SEC 1 format")
+
+
+def _has_costly_key(der: bytes) -> bool:
+    """Return whether loading the public or private key in `der` could test large primes."""
+    return any(bytes.fromhex(each) in der for each in COSTLY_ALGORITHMS)
 
 
 def _fingerprint(certificate: x509.Certificate) -> str:
@@ -270,6 +288,8 @@ def _fingerprint(certificate: x509.Certificate) -> str:
 
 def _signed(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
     """Return whether `certificate` names the key of `ca`. The signature is not verified."""
+    if _has_costly_key(ca.tbs_certificate_bytes):
+        return False
     key_id = x509.SubjectKeyIdentifier.from_public_key(ca.public_key()).digest
     return any(
         isinstance(each.value, x509.AuthorityKeyIdentifier) and each.value.key_identifier == key_id

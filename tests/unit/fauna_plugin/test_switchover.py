@@ -101,8 +101,11 @@ def test_switchover_has_a_short_pause_and_can_be_repeated(*, is_fenced: bool) ->
         assert "set its spec.standby.source" in result.stdout
         assert 1 >= ticks[ticks.index((WEST,)) + 1 :].count((WEST,)), "the report came late"
         assert PAUSE_TICKS_MAX >= len(ticks) - ticks.index(()) - 1
+        assert "already the primary" not in result.stderr
 
-        assert "west/orders" == json.loads(switch(terminal, EAST, "-o", "json").stdout)["primary"]
+        repeated = switch(terminal, EAST, "-o", "json")
+        assert "west is already the primary. Nothing is changed." in repeated.stderr
+        assert "west/orders" == json.loads(repeated.stdout)["primary"]
         assert_switched_once(terminal.world)
 
 
@@ -174,6 +177,16 @@ def test_obstacle_is_found_before_any_write_is_stopped(terminal: Terminal, messa
         assert {"Failed"} >= {site.change_status(each)["phase"] for each in site.names_of(KIND)}
 
 
+def test_unknown_standby_is_refused_with_advice(terminal: Terminal) -> None:
+    with pytest.raises(Refused) as refusal:
+        run(terminal, EAST, "switchover", "--to=ordres", f"--to-context={WEST}")
+
+    assert "FaunaCluster west/ordres not found in context west" in str(refusal.value)
+    assert "Check --to and --to-context" in str(refusal.value)
+    assert "--context west --namespace west get faunaclusters.fauna.dev" in str(refusal.value)
+    assert [] == terminal.world.sites[EAST].names_of(KIND)
+
+
 def test_no_write_is_stopped_while_the_operator_of_the_standby_is_down(terminal: Terminal) -> None:
     terminal.world.stop(WEST, "operator")
     terminal.on_step = raising(KeyboardInterrupt(), 40)
@@ -222,6 +235,29 @@ def test_suspended_command_does_not_use_the_token_of_a_later_demotion(
     terminal.world.run()
     assert ["Demote", "UndoDemotion", "Demote"] == operations(terminal.world, EAST)
     assert [] == writable(terminal.world)
+
+
+def test_timeout_limits_the_wait_for_the_token(terminal: Terminal) -> None:
+    east = terminal.world.sites[EAST]
+
+    def stop_archiver_after_the_offers() -> None:
+        if any(east.objects[KIND, each]["spec"].get("confirm") for each in east.names_of(KIND)):
+            east.archives_from_s = float("inf")
+
+    terminal.on_step = stop_archiver_after_the_offers
+    for _ in ("first run", "resumed run"):
+        started_s = east.now()
+        with pytest.raises(Refused, match=r"(?s)no token within 1m.*undo-demotion"):
+            switch(terminal, EAST, "--timeout=1m")
+        assert 60 <= east.now() - started_s < 120
+    with pytest.raises(Refused, match=r"no token within 10s.*run this command again"):
+        run(terminal, EAST, "demote", "--timeout=10s")
+    assert [] == writable(terminal.world)
+
+    terminal.on_step = lambda: None
+    east.archives_from_s = 0
+    switch(terminal)
+    assert_switched_once(terminal.world)
 
 
 def test_promotion_is_not_offered_ahead_while_the_fencing_record_is_unusable() -> None:
