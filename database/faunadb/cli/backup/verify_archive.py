@@ -31,7 +31,7 @@ from faunadb.backup.manifest import COMPARED, LOG, MANIFEST, Manifest, backup_fo
 from faunadb.backup.restore import load_backup
 from faunadb.backup.restore_point import describe_times
 from faunadb.backup.stores.encryption import Refused
-from faunadb.backup.stores.object_store import ObjectMissing
+from faunadb.backup.stores.object_store import ObjectMissing, StoreFailed
 from faunadb.backup.verify import (
     base_pairs,
     find_damaged_part,
@@ -113,6 +113,9 @@ class Verification:
                 self.read_everything()
             catalog = read_catalog(self._objects, self._cluster_id)
             backups = [b for b in _same_timeline(catalog, start) if b.manifest.index >= start.index]
+            listed = {each.manifest.backup_id for each in backups}
+            if start.backup_id not in listed | {each.backup_id for each in catalog.unusable}:
+                raise StoreFailed(f"the store does not list backup {start.backup_id}; try again")
             with suppress(_Restart):
                 self._check_timeline(backups)
                 problems = self._problems(catalog, backups, start)

@@ -10,8 +10,10 @@ import os
 import re
 import signal
 import tempfile
+from itertools import count
 from pathlib import Path
 from random import Random
+from typing import Any
 from unittest.mock import DEFAULT, Mock
 
 import msgspec
@@ -291,3 +293,20 @@ def test_wrong_key_is_not_treated_as_damage(
     assert 78 == verified.exit_code
     assert "verify_all_objects" not in verified.stderr
     assert "take a new backup" not in error_of(verified)
+
+
+@pytest.mark.parametrize("stale_listing", range(6))
+def test_listing_that_omits_the_backups_cannot_make_a_verification_succeed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stale_listing: int
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    site.damage(sorted(key for key in site.store.data if "/log/" in key)[2], "flipped")
+    listing, numbers = site.store.list, count()
+
+    def list_objects(*arguments: Any) -> list[Any]:
+        is_stale = next(numbers) == stale_listing
+        return [each for each in listing(*arguments) if not is_stale or "/log/" in each.key]
+
+    monkeypatch.setattr(site.store, "list", list_objects)
+
+    assert site.verify(1, "--restore").exit_code in (74, 78)
