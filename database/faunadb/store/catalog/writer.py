@@ -105,7 +105,9 @@ class CatalogWriter(Generic[ViewT]):
         """
         view = self._view
         buffer = self._buffer
-        check_metadata_size(coll, data.get("data"))
+        # A schema source can hold a staged definition (`fql/runtime/staged_view.py`).
+        staged = data.get("definition") if coll == SystemCollection.SCHEMA_SOURCE else None
+        check_metadata_size(coll, (staged if isinstance(staged, dict) else data).get("data"))
         buffer.is_audited |= coll in AUDITED
         if coll == SystemCollection.COLLECTION:
             data = prepare_collection(

@@ -187,15 +187,41 @@ def test_index_of_two_collections_is_refused() -> None:
         SharedCluster().load(state | {other: changed(NOTE, name="Other")[key]})
 
 
-def test_schema_that_is_too_large_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(definitions, "STAGED_SCHEMA_BYTES_MAX", 100_000)
-    large = mvcc.encode_version({"name": "large", "data": {"a": "x" * 10_000}}, None)
-    prefix = keys.document_prefix(1, SystemCollection.ROLE, 9)
-    state = source_state() | {prefix + keys.suffix(1): large}
+@pytest.mark.parametrize(
+    ("lives", "expected"),
+    [
+        ([(1, 2), (2, None)], "loaded"),
+        ([(1, 2), (3, 4), (5, 6)], "loaded"),
+        ([(1, None), (2, None)], "refused"),
+        ([(1, 3), (2, 4)], "refused"),
+        ([(1, 2), (1, 2)], "refused"),
+    ],
+)
+def test_schema_that_was_too_large_at_any_time_is_refused(
+    monkeypatch: pytest.MonkeyPatch, lives: list[tuple[int, int | None]], expected: str
+) -> None:
+    """Each role has the times of its creation and its deletion. Only one fits at a time."""
+    monkeypatch.setattr(definitions, "STAGED_SCHEMA_BYTES_MAX", 300_000)
+    state = source_state()
+    for number, (created, deleted) in enumerate(lives, 9):
+        prefix = keys.document_prefix(1, SystemCollection.ROLE, number)
+        role: Any = {"name": f"r{number}", "data": {"a": "x" * 10_000}}
+        state = state | {prefix + keys.suffix(created): mvcc.encode_version(role, None)}
+        if deleted is not None:
+            state[prefix + keys.suffix(deleted)] = mvcc.DELETED
 
-    assert "loaded" == attempt(state | {prefix + keys.suffix(2): mvcc.DELETED})
-    with pytest.raises(LoadRefused, match="bytes, and the limit is"):
-        SharedCluster().load(state)
+    assert expected == attempt(state)
+
+
+@pytest.mark.parametrize("definition", ["Collection.byName('Note')", "Role.byName('staged')"])
+def test_staged_metadata_does_not_outgrow_what_a_load_accepts(definition: str) -> None:
+    shared = SharedCluster()
+    shared.load(source_state())
+    shared.run("Role.create({ name: 'staged' }).name", "team")
+    update = definition + "!.update({{ data: {{ a: Array.sequence(0, {}) }} }}).data!.a.length"
+
+    assert 9_000 == shared.run(update.format(9_000), "team")
+    assert "invalid_request" == shared.run(update.format(12_000), "team")
 
 
 def test_staged_collections_do_not_outgrow_what_a_load_accepts(

@@ -12,6 +12,7 @@ Note: a backup has every version that its definitions ever had. A rule that is a
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import accumulate
 from typing import Annotated, Any, NoReturn
 
 import msgspec
@@ -214,12 +215,11 @@ def check_schema(reader: Reader, number: int) -> None:
     """
     with _refusing("the schema of a database"):
         version = schema_version(reader, number, keys.TS_MAX)
-        size_bytes = 0
-        for coll in _PARSED:
-            for found in _newest_definitions(reader, number, coll):
-                if found.ts is None or found.ts > version:
-                    raise Malformed("a definition is later than its last version")
-                size_bytes += definition_bytes(coll, found.raw)
+        growth = _schema_growth(reader, number)
+        if max(growth, default=version) > version:
+            raise Malformed("a definition is later than its last version")
+        # History removal and reads of the past load earlier versions too.
+        size_bytes = max(accumulate(growth[ts] for ts in sorted(growth)), default=0)
         if size_bytes > STAGED_SCHEMA_BYTES_MAX:
             raise Malformed(f"it has {size_bytes} bytes, and the limit is {SCHEMA_BYTES_MAX}")
         owners = Counter(_index_ids(reader, number))
@@ -234,6 +234,21 @@ def describe(error: Exception) -> str:
         f"{'.'.join(map(str, paths[0]))}: {text}" if paths else text for paths, text in failures
     ]
     return " ".join([str(error), *details])
+
+
+def _schema_growth(reader: Reader, number: int) -> Counter[int]:
+    """Return the change of `Schema.size_bytes` at each timestamp of a definition."""
+    growth = Counter[int]()
+    for coll in _PARSED:
+        start = keys.collection_prefix(number, coll)
+        later = b""  # The versions of a definition are in descending order.
+        for key, raw in reader.scan(start, keys.successor(start)):
+            size_bytes = definition_bytes(coll, raw)
+            growth[keys.key_ts(key)] += size_bytes
+            if later and prefix_of(later) == prefix_of(key):
+                growth[keys.key_ts(later)] -= size_bytes
+            later = key
+    return growth
 
 
 def _newest_definitions(reader: Reader, number: int, coll: int) -> Iterator[mvcc.Version]:
