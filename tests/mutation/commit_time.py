@@ -93,7 +93,7 @@ MUTATIONS = (
         name="commit has no limit on its steps",
         file="store/writes/pending.py",
         old="pending.size_bytes(steps,",
-        new="pending.size_bytes(0,",
+        new="pending.size_bytes((),",
         test=f"{TESTS}::test_steps_at_the_commit_count_against_the_size_of_the_transaction",
     ),
     Mutation(

@@ -311,6 +311,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         return frozenset([field.name for field in self.computed_fields])
 
     @cached_property
+    def computed_bodies(self) -> Mapping[str, str]:
+        """The code of each computed field, by its name."""
+        return {field.name: field.body for field in self.computed_fields}
+
+    @cached_property
     def computed_index_ids(self) -> frozenset[int]:
         """The IDs of the indexes that cover a computed field."""
         names, indexes = self.computed_field_names, self.backing_indexes

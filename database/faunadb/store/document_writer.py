@@ -111,12 +111,13 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
         ]
         size_bytes = buffer.reserved_bytes + buffer.bytes_written
         buffer.discard_writes([prefix for prefix, _, _ in writes])
+        other_bytes = buffer.bytes_written + buffer.growth_bytes + buffer.deferred_bytes
         return Pending(
             tuple([each.document for each in pending]),
             frozenset([each.document.coll for each in pending]),
             tuple(sorted(writes)),
             size_bytes - buffer.bytes_written,
-            buffer.bytes_written + PAIR_BYTES * len(buffer.own) + buffer.growth_bytes,
+            other_bytes + PAIR_BYTES * len(buffer.own),
         )
 
     def _withdraw(self, pending: Provisional) -> None:

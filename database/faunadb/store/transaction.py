@@ -285,7 +285,8 @@ class QueryView(ReadView):
     @property
     def transaction_bytes(self) -> int:
         """`bytes_written` and what the work at the commit counts against the same limit."""
-        return self._buffer.bytes_written + self._buffer.reserved_bytes
+        buffer = self._buffer
+        return buffer.bytes_written + buffer.reserved_bytes + buffer.deferred_bytes
 
     @property
     def is_audited(self) -> bool:
@@ -339,4 +340,5 @@ class QueryView(ReadView):
             growth_bytes=self._buffer.growth_bytes,
             may_have_secret=self._buffer.is_audited,
             pending=pending,
+            deferred_bytes=self._buffer.deferred_bytes,
         )

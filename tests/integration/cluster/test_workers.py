@@ -47,7 +47,7 @@ from faunadb.node.workers.protocol import (
     split_result,
 )
 from faunadb.server.process.system import SystemClock
-from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.indexes.deferred import DeferredKey
 from faunadb.store.writes.effects import Effects, ReadSet
 from support.fql.workers import COUNT_IN_WORKER, SUM_IN_WORKER, ZERO_IN_WORKER
 from support.node import Cluster
@@ -320,7 +320,7 @@ def test_worker_evaluates_queries_on_state_file(root: Path) -> None:
 def test_large_effects_survive_the_transfer_in_parts() -> None:
     keys = [b"%d" % n for n in range(2 * PART_ITEMS_MAX + 1)]
     pairs = tuple((key, key + b"!") for key in keys)
-    deferred = ((DeferredKey(0, 1, b"t", b"v", (True,), 7), b"raw"),)
+    deferred = ((DeferredKey(b"h", b"t", b"v", (True,), (b"a", b"z"), 7), b"raw"),)
     effects = Effects((1, 2), 1, 3, ReadSet(frozenset(keys[1:]), pairs[:9]), pairs, deferred)
     result = JobResult(QueryResponse(200, b"1", "", 0, 0), effects)
 

@@ -111,7 +111,7 @@ class IndexFieldEvaluator(msgspec.Struct, frozen=True):
         raise _cannot_index(coll, name, document, reason)
 
     def inputs(self, coll: CollectionDefinition, name: str) -> tuple[tuple[str, ...], ...]:
-        return _inputs(self.schema.scope, _body(coll, name))
+        return _inputs(self.schema.scope, coll.computed_bodies[name])
 
     def _evaluate(
         self, coll: CollectionDefinition, name: str, document: Document, steps_max: int
@@ -125,21 +125,18 @@ class IndexFieldEvaluator(msgspec.Struct, frozen=True):
         rt = Runtime(_NoReadView(schema), Context(), self.compiler, steps_left=steps_max)
         rt.effect_limit = READ
         rt.effect_scope = "computed fields"
-        rt.computing = Computing(_body(coll, name))
+        body = coll.computed_bodies[name]
+        rt.computing = Computing(body)
         doc = Doc(coll.id, document.id)
         doc.version, doc.epoch = document, rt.epoch
         try:
-            code = self.compiler.function(_body(coll, name), f"*computed_field:{coll.name}:{name}*")
+            code = self.compiler.function(body, f"*computed_field:{coll.name}:{name}*")
             value: Value = to_stored(rt, rt.call(Lambda(code, []), [doc]))
         except QueryError:
             value = None
         except NotIndexable as error:
             raise _cannot_index(coll, name, document, str(error)) from None
         return value, steps_max - rt.steps_left
-
-
-def _body(coll: CollectionDefinition, name: str) -> str:
-    return next(field.body for field in coll.computed_fields if field.name == name)
 
 
 def _cannot_index(

@@ -27,7 +27,7 @@ from faunadb.node.freeing import free_later
 from faunadb.node.leader.final_entries import finalize
 from faunadb.node.leader.write_errors import NOT_PROPOSED, SCHEMA_LOADING, STALLED_COMMIT
 from faunadb.node.overload.pauses import Evaluation, Failure
-from faunadb.node.overload.stalls import Stage
+from faunadb.node.overload.stalls import COMMIT_STALL_S, Stage
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Evaluated, Query
@@ -284,11 +284,13 @@ class LeaderTip:
             tip=lambda: self._view().tip,
             on_internal_error=self._engine.on_internal_error,
         )
+        cpu_s = 0.0
         while not stalls.is_barred(query, Stage.COMMIT):
             if self._clock.monotonic_s() >= write.deadline_s:
                 raise DeadlineExceeded(NOT_PROPOSED)
             is_late = _is_late(self._clock)
             stalls.begin_turn()
+            cpu_s -= stalls.cpu_s()
             try:
                 for _ in range(STEP_DOCUMENTS_MAX):
                     next(pieces)
@@ -298,6 +300,9 @@ class LeaderTip:
                 return cast("Evaluated", end.value)
             finally:
                 stalls.end_turn(query, Stage.COMMIT)
+            cpu_s += stalls.cpu_s()
+            if cpu_s >= COMMIT_STALL_S:
+                stalls.record(query, cpu_s, Stage.COMMIT)
             yield ()
         raise TooManyPending(STALLED_COMMIT, retry_after_s=60)
 

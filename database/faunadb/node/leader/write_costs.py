@@ -43,7 +43,7 @@ def backlog_share(query: Query, evaluated: Evaluated) -> Share:
     effects = evaluated.effects
     size_bytes = effects.stored_bytes + len(evaluated.response.data)
     size_bytes += KEY_BYTES * (len(effects.writes) + len(effects.loaded))
-    size_bytes += DEFERRED_KEY_BYTES * len(effects.deferred)
+    size_bytes += DEFERRED_KEY_BYTES * len(effects.deferred) + effects.deferred_bytes
     if effects.pending is not None:
         size_bytes += effects.pending.size_bytes
     size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)

@@ -21,7 +21,7 @@ from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.budget import DEFERRED_KEY_BYTES, KEY_BYTES
-from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.indexes.deferred import DeferredKey
 from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 

@@ -24,10 +24,11 @@ from faunadb.model.values import Fields, Time, Value, nested_values
 from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries, value_at
 from faunadb.store.indexes.totals import Increments, add_document
 from faunadb.store.keyspace.key_encoding import has_transaction_time
+from faunadb.store.keyspace.keys import key_owner
 
 # What the work at the commit counts against the size limit of its transaction. All other writes
 # wait for that work, so the limit must allow no more of it than takes about 0.15 s.
-DOCUMENT_BYTES = 8192
+DOCUMENT_BYTES = 8192  # and again for each computed field after the first
 STEP_BYTES = 256
 DATA_WEIGHT = 16  # for each byte of its fields and of the keys of its entries
 
@@ -72,10 +73,14 @@ class PendingDocument(msgspec.Struct, frozen=True, array_like=True, gc=False):
     original_ts: int | None
     provisional: tuple[bytes, ...] = ()
 
-    def size_bytes(self, steps: int, prefixes: Iterable[bytes]) -> int:
-        """Return what it counts against its transaction, for these steps and entries or totals."""
+    def size_bytes(self, steps: Sequence[int], prefixes: Iterable[bytes]) -> int:
+        """Return what it counts against its transaction, for these entries or totals.
+
+        `steps` has those of each computed field that is evaluated.
+        """
         data_bytes = len(self.data) + len(self.known) + sum(map(len, prefixes))
-        return DOCUMENT_BYTES + DATA_WEIGHT * data_bytes + STEP_BYTES * steps
+        fixed_bytes = DOCUMENT_BYTES * max(1, len(steps))
+        return fixed_bytes + DATA_WEIGHT * data_bytes + STEP_BYTES * sum(steps)
 
 
 class Provisional(msgspec.Struct, frozen=True, gc=False):
@@ -104,7 +109,9 @@ def find_pending(
     """
     coll = context.coll
     ambiguous = {
-        key.index for prefix in before.keys() & entries.keys() if (key := entries[prefix].deferred)
+        key_owner(prefix)[1]
+        for prefix in before.keys() & entries.keys()
+        if entries[prefix].deferred
     }
     for index in coll.maintained_by_id.values():
         names = coll.computed_field_names.intersection([path.parts[0] for path in index.paths])
@@ -142,7 +149,7 @@ def _provisional(
     coll = context.coll
     paths = [path for each in inputs.values() for path in each]
     values: Fields = {}
-    steps = 0
+    steps = []
     for path in index.paths:
         first = str(path.parts[0])
         if first not in coll.computed_field_names:
@@ -150,7 +157,7 @@ def _provisional(
             paths.append(tuple(map(str, names))[first == "data" :])
         elif first in inputs and first not in values:
             values[first], spent = evaluator.compute_pending(coll, first, document, context.now_us)
-            steps += spent
+            steps.append(spent)
         elif first not in values:
             values[first] = context.compute(coll, first, document, context.now_us)
     context = with_values(context, values)

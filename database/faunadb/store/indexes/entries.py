@@ -11,8 +11,8 @@ The entries of a text index are described in `text.py`, and marks in `marks.py`.
 
 The key of an entry that contains a `TransactionTime` is unknown until the transaction has a
 timestamp. The writing query sees the entry at a provisional key, based on its snapshot time. A
-`DeferredKey` holds the data needed to compute the final key. `commit_time.py` lists the cases in
-which that is not enough.
+`DeferredKey` (`deferred.py`) holds the data needed to compute the final key. `commit_time.py` lists
+the cases in which that is not enough.
 
 Note: an index can cover computed fields. The `Compute` callback must be pure and returns None if
 the field fails to evaluate. It receives the snapshot time in microseconds, which stands in for the
@@ -25,8 +25,8 @@ from math import prod
 
 import msgspec
 
-from faunadb.errors import Malformed, QueryError
-from faunadb.model.codec import decode_value, encode_value
+from faunadb.errors import QueryError
+from faunadb.model.codec import encode_value
 from faunadb.model.collation import COLLATION_VERSION
 from faunadb.model.schema import (
     INDEX_MIN,
@@ -37,9 +37,10 @@ from faunadb.model.schema import (
     Path,
     are_all_null,
 )
-from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened, resolved
+from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened
 from faunadb.model.words import analyzer_version
 from faunadb.store.indexes import text
+from faunadb.store.indexes.deferred import DeferredKey, deferred_key
 from faunadb.store.indexes.marks import is_irregular
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.key_encoding import (
@@ -60,38 +61,6 @@ _POSTING_BYTES = 4096  # Leaves the event loop about 1,000 postings to write.
 _UNCHARGED_COLUMNS_MAX = 4  # An entry with up to this many is encoded first, and charged then.
 
 
-class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
-    """The parts of an index key that depends on the transaction's timestamp.
-
-    `terms` and `values` are encoded arrays that may contain `TransactionTime` placeholders.
-    """
-
-    scope: int
-    index: int
-    terms: bytes
-    values: bytes
-    descending: tuple[bool, ...]
-    doc_id: int
-    is_copy: bool = False
-
-    def prefix_at(self, ts: int) -> bytes:
-        """Return the entry's prefix for a transaction at `ts` microseconds."""
-        time = Time.from_micros(ts)
-        terms = _resolved(self.terms, time)
-        values = _resolved(self.values, time)
-        head = keys.terms_prefix(self.scope, self.index, terms)
-        return _entry_prefix(head, values, self.descending, self.doc_id, is_copy=self.is_copy)
-
-
-def _entry_prefix(
-    head: bytes, values: list[Value], descending: Sequence[bool], doc_id: int, *, is_copy: bool
-) -> bytes:
-    if is_copy:
-        head = keys.copy_prefix(head)
-        values = in_code_units(values)
-    return keys.entry_prefix(head, keys.values_key(values, descending) if values else b"", doc_id)
-
-
 class Entry(msgspec.Struct, frozen=True, gc=False):
     """An encoded version to write. `deferred` is set if its key prefix is provisional.
 
@@ -109,13 +78,6 @@ _ENTRY_WITHOUT_VALUES = Entry(NO_VALUES, None)
 _SINGLE_TERMS = frozenset({str, int, float, bool, bytes, Time, Date, Ref})  # Encoded as they are.
 _SHORT_VALUES = _SINGLE_TERMS - {str, bytes}  # They need neither a copy nor a check of their size.
 _COMPLETE = IndexStatus.COMPLETE  # Looking up an enum member takes as long as a call.
-
-
-def _resolved(encoded: bytes, time: Time) -> list[Value]:
-    value = resolved(decode_value(encoded), time)
-    if not isinstance(value, list):
-        raise Malformed("the values of an index entry are not an array")
-    return value
 
 
 class IndexContext(msgspec.Struct, frozen=True, gc=False):
@@ -316,14 +278,18 @@ def _combined_entries(
             for is_copy in (False, True) if has_copy else (False,):
                 context.meter.charge_decoding(raw + encoded)
                 context.meter.charge_sorting(value or (None,))  # It also counts the entry itself.
+                columns = in_code_units(value) if is_copy else value
+                deferred = None
                 if is_deferred:
                     _check_depth([*term, *value])
-                    parts = encoded, encode_value(value), index.descending, doc_id, is_copy
-                    deferred = DeferredKey(context.scope, index.id, *parts)
+                    deferred = deferred_key(
+                        head, [*term], columns, index.descending, doc_id, is_copy=is_copy
+                    )
                     prefix = deferred.prefix_at(context.now_us)
                 else:
-                    prefix = _entry_prefix(head, value, index.descending, doc_id, is_copy=is_copy)
-                    deferred = None
+                    position = keys.values_key(columns, index.descending) if columns else b""
+                    start = keys.copy_prefix(head) if is_copy else head
+                    prefix = keys.entry_prefix(start, position, doc_id)
                 if prefix not in found:
                     found[prefix] = Entry(raw, deferred, is_unlisted)
     return found

@@ -206,7 +206,11 @@ def canonical(value: Value) -> Value:
 
 def values_key(values: Sequence[Value], descending: Sequence[bool]) -> bytes:
     """Return the sort key of `values`, truncated and hashed if it is too long."""
-    key = order_keys(values, descending)
+    return truncated(order_keys(values, descending))
+
+
+def truncated(key: bytes) -> bytes:
+    """Return the `values_key` for a result of `order_keys`."""
     if len(key) <= VALUES_PREFIX_BYTES:
         return key
     return key[:VALUES_PREFIX_BYTES] + digest(key)

@@ -14,7 +14,7 @@ Note: a buffered version has no timestamp yet, so its `ts` is None.
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, compress
 
 from sortedcontainers import SortedList
 
@@ -46,10 +46,15 @@ DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth rememberin
 DEAD_RUNS_MAX = 64  # Per query.
 _FIRST_BLOCK_KEYS_MAX = 128
 _REVERSE_BLOCK_BYTES = 16 * 1024  # Such a block is filled pair by pair, so its size gains little.
+_DEFERRED_HINT = (
+    "An index entry that contains `ts` or `TransactionTime()` is completed during the commit. It "
+    "counts more if it is long, above all if the time is a term or is inside an array or an object."
+)
 _PENDING_HINT = (
     "An index entry that depends on `TransactionTime()` is computed during the commit. It counts "
-    "8 KiB, and 16 times the size of the values that it needs."
+    "8 KiB for each computed field, and 16 times the size of the values that it needs."
 )
+_HINTS = _PENDING_HINT, _DEFERRED_HINT
 
 
 class TransactionTooLarge(QueryError):
@@ -122,6 +127,7 @@ class Buffer:
         self.schema_changed = False  # True if the transaction must create a new schema version.
         self.growth_bytes = 0  # The sum for the entries of `own`. It is 0 without increments.
         self.reserved_bytes = 0  # Of the size limit, for what is not in `own`.
+        self.deferred_bytes = 0  # Of the size limit, for the deferred keys in `own`.
         self.is_audited = False  # True if a definition or secret has been written.
         self.schema_growth_bytes = 0  # The change that the writes make to `Schema.size_bytes`.
         self.is_staging = False  # True while definitions are being written for a staged schema.
@@ -341,23 +347,27 @@ class Buffer:
         own = self.own
         size_bytes = self.bytes_written
         for prefix, entry in entries:
-            if prefix in own:
-                size_bytes -= len(prefix) + len(own[prefix].raw)
+            if (former := own.get(prefix)) is not None:
+                size_bytes -= len(prefix) + len(former.raw)
+                self.deferred_bytes -= former.deferred.size_bytes if former.deferred else 0
             elif self._order is not None:
                 self._order.add(prefix)
             size_bytes += len(prefix) + len(entry.raw)
+            if entry.deferred is not None:
+                self.deferred_bytes += entry.deferred.size_bytes
             own[prefix] = entry
             if self._heads is not None:
                 self._heads.add(prefix[: keys.TERMS_HEAD_BYTES])
         self.bytes_written = size_bytes
-        logged = size_bytes + PAIR_BYTES * len(own) + self.growth_bytes + self.reserved_bytes
+        commit_bytes = self.reserved_bytes + self.deferred_bytes
+        logged = size_bytes + PAIR_BYTES * len(own) + self.growth_bytes + commit_bytes
         if logged > TRANSACTION_BYTES_MAX:
             raise TransactionTooLarge(
                 "invalid_request",
                 f"Transaction exceeded limit: got {logged} bytes, "
                 f"limit {TRANSACTION_BYTES_MAX} bytes. Split it into batches. The command "
                 "`faunadb bulk` or `kubectl fauna bulk` does that for updates and deletes.",
-                hints=(_PENDING_HINT,) if self.reserved_bytes else (),
+                hints=tuple(compress(_HINTS, (self.reserved_bytes, self.deferred_bytes))),
             )
 
     def prepare_scans(self) -> None:
@@ -372,6 +382,7 @@ class Buffer:
             entry = self.own.pop(prefix)
             self.bytes_written -= len(prefix) + len(entry.raw)
             self.growth_bytes -= entry.growth_bytes
+            self.deferred_bytes -= entry.deferred.size_bytes if entry.deferred else 0
             if self._order is not None:
                 self._order.remove(prefix)
 

@@ -17,7 +17,7 @@ import msgspec
 
 from faunadb.model.audit import AuditCharge
 from faunadb.store.indexes.commit_time import PendingDocument
-from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.indexes.deferred import DeferredKey
 from faunadb.store.keyspace.keys import SCHEMA, suffix
 from faunadb.store.keyspace.pairs import SortedPairs
 
@@ -85,6 +85,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `may_have_secret` is False if none of the `writes` is a key or a token.
     - `loaded` are complete pairs, as in `Transaction`. `stored_bytes` includes them.
     - `pending` is set if the commit must compute index entries. No other field includes those.
+    - `deferred_bytes` is the sum of `size_bytes` over the keys of `deferred`.
     """
 
     base: tuple[int, int]
@@ -111,6 +112,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     may_have_secret: bool = True
     loaded: tuple[tuple[bytes, bytes], ...] = ()
     pending: Pending | None = None
+    deferred_bytes: int = 0
 
     @property
     def base_index(self) -> int:

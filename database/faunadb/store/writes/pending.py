@@ -83,12 +83,12 @@ def _add_entries(
     values = _decode(pending.known, buffer.ts)
     ttl: Any = decode_value(pending.ttl)
     document = Document(coll.id, pending.doc_id, buffer.ts, data, ttl, pending.original_ts)
-    steps = 0
+    steps = []
     for path in index.paths:
         name = str(path.parts[0])
         if name in coll.computed_field_names and name not in values:
             values[name], spent = evaluator.compute_pending(coll, name, document, buffer.ts)
-            steps += spent
+            steps.append(spent)
     context = IndexContext(buffer.scope, coll, evaluator.compute, buffer.ts, meter)
     context = with_values(context, values)
     entries = {}

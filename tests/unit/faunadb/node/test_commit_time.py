@@ -441,6 +441,16 @@ def test_entries_that_only_the_commit_finds_count_against_the_size(aggregates: s
     assert "Transaction exceeded limit" in response.summary
 
 
+def test_each_computed_field_counts_against_the_size_of_the_transaction() -> None:
+    names = [f"c{number}" for number in range(50)]
+    terms = json.dumps([{"field": name} for name in names])
+    world = World(f"indexes: {{by: {{terms: {terms}}}}}", **dict.fromkeys(names, "e => e.t"))
+
+    response = world.write(f"Set.sequence(0, 50).forEach(_ => E.create({{{OPENING}}}))", "worker")
+
+    assert "Transaction exceeded limit" in response.summary
+
+
 def start_large_write(world: World) -> list[Any]:
     """Return the future outcome of a write whose commit has computed only its first entries."""
     text = f"Set.sequence(0, {3 * tip.STEP_DOCUMENTS_MAX}).forEach(_ => E.create({{{OPENING}}}))"

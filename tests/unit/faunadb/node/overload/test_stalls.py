@@ -19,6 +19,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.overload.stalls import (
+    COMMIT_STALL_S,
     MOVED_S,
     PRECISION_S,
     SINGLE_KEYS_MAX,
@@ -275,6 +276,21 @@ def test_commit_stalls_the_leader_only_once(world: World) -> None:
     assert "x" == world.data(world.leader, WRITE, caller)
     world.turn_s = world.turn_cpu_s = 0
     assert 3 == world.data(world.leader, f"{THREE_EVENTS}; Event.all().count()", other)
+
+
+def test_commit_whose_short_steps_add_up_is_a_stall(world: World) -> None:
+    world.change(EVENTS)
+    caller = world.caller("server key")
+    world.data(world.leader, STALL, caller)
+    world.stalls.clear()
+    world.turn_s = world.turn_cpu_s = STALL_S / 2
+    count = round(2 * COMMIT_STALL_S / world.turn_s)
+    text = f"Array.sequence(0, {count}).forEach(_ => Event.create({{ at: TransactionTime() }}))"
+
+    outcome = world.run(world.leader, query(text, caller=caller))
+
+    assert 429 == outcome.http_status
+    assert [pytest.approx(COMMIT_STALL_S, abs=STALL_S)] == [each.cpu_s for each in world.stalls]
 
 
 def test_commit_gives_up_on_a_schema_that_it_cannot_load(world: World, monkeypatch: Any) -> None:
