@@ -91,7 +91,7 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
     return [
         *_type_name_conflicts(rt, collections),
         *_pinned_name_errors(rt, collections),
-        *_named_collection_errors(rt, collections),
+        *_used_name_errors(rt, collections, function_definitions),
         *_new_errors(rt, collections, removed, types, _type_problems),
         *_new_errors(rt, collections, frozenset(), (rt, types), _default_problems),
         *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
@@ -173,17 +173,15 @@ def _pinned_name_errors(rt: Runtime, collections: list[Document]) -> Iterator[Sc
                 )
 
 
-def _named_collection_errors(rt: Runtime, collections: list[Document]) -> Iterator[SchemaError]:
-    """Yield each indexed computed field that uses a name whose collection changes.
+def _used_name_errors(
+    rt: Runtime, collections: list[Document], functions: list[Document]
+) -> Iterator[SchemaError]:
+    """Yield each indexed computed field that uses a name whose collection or function changes.
 
     Only a database without type checking can have such a field. A new collection has no entries.
     """
-    after = {(name, document.id) for document in collections for name in _names([document])}
-    before = {
-        (name, coll.id)
-        for coll in rt.schema.collections.values()
-        for name in filter(None, (coll.name, coll.alias))
-    }
+    after = {(name, one.id) for one in (*collections, *functions) for name in _names([one])}
+    before = {(name, one.id) for name, one in rt.schema.names.items()}
     changed = {name for name, _ in before ^ after}
     for document in collections if changed else ():
         data: dict[str, Any] = document.data
@@ -195,7 +193,7 @@ def _named_collection_errors(rt: Runtime, collections: list[Document]) -> Iterat
             for name in sorted(used & changed):
                 yield SchemaError(
                     (document.coll, data["name"]),
-                    f"The collection {name} cannot be created, renamed or deleted, because the "
+                    f"The definition {name} cannot be created, renamed or deleted, because the "
                     f"indexed computed field `{field}` of {data['name']} uses that name. Remove "
                     "the indexes and unique constraints on that field, and add them again "
                     "afterwards.",

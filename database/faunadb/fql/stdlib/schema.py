@@ -210,6 +210,8 @@ def function(rt: Runtime, this: Module, name: str) -> Any:
 
     Function("withTax")(8) // => 10.0
     """
+    if rt.computing:
+        raise NotIndexable("looks up a function with `Function()`. Write its code in the field.")
     for definition in rt.schema.functions.values():
         if name in (definition.name, definition.alias):
             return UserFunction(definition, name, rt.context)

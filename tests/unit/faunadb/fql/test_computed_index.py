@@ -130,13 +130,15 @@ def test_entries_that_use_the_name_of_a_collection_stay_exact(body: str, change:
         ("Member", RENAMINGS["rename"]),
         ("Member", 'User.definition.update({ alias: "Member" })'),
         ("Member", 'Collection.create({ name: "Member" })'),
+        ("Member", 'Function.create({ name: "Member", body: "x => x" })'),
+        ("known", 'Function.byName("known")!.delete()'),
     ],
 )
 def test_collection_that_an_indexed_field_names_stays_the_same(
     body: str, name: str, change: str
 ) -> None:
     store = RealStore()
-    store.schema("update", NAMED.format(body=body.format(name=name)))
+    store.schema("update", NAMED.format(body=body.format(name=name)) + "\nfunction known(x) { x }")
     store.data('Like.create({ key: "1", target: User("1") }).id')
     store.data('Collection.create({ name: "Other" }); null')
 
@@ -146,12 +148,13 @@ def test_collection_that_an_indexed_field_names_stays_the_same(
     store.data(f"{change}; null")
 
 
+@pytest.mark.parametrize("body", ["Collection(d.of).byId(d.key)", "Function(d.of) != null"])
 @pytest.mark.parametrize("name", ["User", "Missing"])
-def test_write_fails_if_an_entry_looks_up_a_collection(name: str) -> None:
+def test_write_fails_if_an_entry_looks_up_a_definition(name: str, body: str) -> None:
     store = RealStore()
-    store.schema("update", NAMED.format(body="Collection(d.of).byId(d.key)"))
+    store.schema("update", NAMED.format(body=body))
 
-    with pytest.raises(QueryError, match="kind looks up a collection"):
+    with pytest.raises(QueryError, match="kind looks up a"):
         store.data(f'Like.create({{ of: "{name}", key: "1" }}).id')
 
 
