@@ -113,14 +113,15 @@ def _strings(raw: bytes) -> Iterator[bytes]:
             return
 
 
-def sorting_bytes(values: Sequence[Value]) -> int:
+def sorting_bytes(values: Sequence[Value], character_weight: int = 1) -> int:
     """Estimate the memory that passes through the computation of the sort key of `values`.
 
-    The collator treats each character of a string that is not ASCII as a separate part.
+    The collator treats each character of a string that is not ASCII as a separate part, which
+    counts `character_weight` times.
     """
     parts = nested_values(values)
     count = len(parts)
     for part in parts:
         if type(part) is str and not part.isascii():
-            count += min(len(part), COLLATED_CHARS_MAX)
+            count += character_weight * min(len(part), COLLATED_CHARS_MAX)
     return _SORTED_PART_BYTES * count

@@ -30,6 +30,9 @@ from faunadb.store.writes.pending import with_final_entries
 # The sums for one commit. Each allows about as much work as the size limit of its transaction.
 KEYS_MAX = 50_000  # that the unique checks visit
 SORTING_BYTES_MAX = 16 * 1024 * 1024  # in the units of `sorting_bytes`
+# It leaves one document about 2,000 characters that are not ASCII, or 25 ms for the slowest ones.
+# More could be a stall, after which the writes of other users would be refused.
+_STEP_CHARACTER_WEIGHT = 4
 
 _TOO_LARGE = (
     "The write was not applied. An index entry depends on `TransactionTime()`, and its document is "
@@ -61,7 +64,7 @@ class _StepReader(MeteredReader):
         self._work = work
 
     def charge_sorting(self, values: Sequence[Value]) -> None:
-        super().charge_sorting(values)
+        self.charge_memory(sorting_bytes(values, _STEP_CHARACTER_WEIGHT))
         self._work.sorting_bytes += sorting_bytes(values)
         if self._work.sorting_bytes > SORTING_BYTES_MAX:
             raise OverBudget("memory")

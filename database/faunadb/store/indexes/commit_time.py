@@ -18,6 +18,7 @@ from typing import Protocol
 
 import msgspec
 
+from faunadb.errors import QueryError
 from faunadb.model.codec import encode_value
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition
 from faunadb.model.values import Fields, Time, Value, nested_values
@@ -31,6 +32,8 @@ from faunadb.store.keyspace.keys import key_owner
 DOCUMENT_BYTES = 8192  # and again for each computed field after the first
 STEP_BYTES = 256
 DATA_WEIGHT = 16  # for each byte of its fields and of the keys of its entries
+# One document is one step of the leader, which must stay far below a stall whatever a user writes.
+VALUES_MAX = 20_000
 
 FieldPath = tuple[str, ...]  # The empty path stands for all fields of a document.
 
@@ -160,6 +163,14 @@ def _provisional(
             steps.append(spent)
         elif first not in values:
             values[first] = context.compute(coll, first, document, context.now_us)
+    data = _selected(document.data, paths)
+    if len(nested_values([data, values])) > VALUES_MAX:
+        raise QueryError(
+            "invalid_request",
+            f"The index `{index.name}` depends on `TransactionTime()`, and needs more than "
+            f"{VALUES_MAX} values of the document {document.id}. Index smaller arrays and objects "
+            "together with that time, or store `Time.now()` in its place.",
+        )
     context = with_values(context, values)
     increments: Increments = {}
     if index.is_aggregate:
@@ -171,7 +182,7 @@ def _provisional(
         coll.id,
         index.id,
         document.id,
-        encode_value(_selected(document.data, paths)),
+        encode_value(data),
         encode_value({name: value for name, value in values.items() if name not in inputs}),
         encode_value(document.ttl),
         document.original_ts,

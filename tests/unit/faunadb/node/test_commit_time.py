@@ -451,6 +451,26 @@ def test_each_computed_field_counts_against_the_size_of_the_transaction() -> Non
     assert "Transaction exceeded limit" in response.summary
 
 
+@pytest.mark.parametrize(
+    "tags",
+    [
+        "[Array.sequence(0, 3).map(_ => Array.sequence(0, 8_000).map(_ => 0))]",
+        "Array.sequence(0, 9).map(n => n.toString().padEnd(256, '\ufdfa'))",
+    ],
+    ids=["many values", "slow to sort"],
+)
+def test_document_that_could_stall_the_commit_is_refused(tags: str) -> None:
+    """A stall would make the leader refuse such writes from all users of the database."""
+    world = World(
+        'indexes: {by: {terms: [{field: "c"}], values: [{field: "tags", mva: true}]}}', c=OPEN
+    )
+
+    response = world.write(f"E.create({{tags: {tags}, {OPENING}}}).id", "worker")
+
+    assert "invalid_request" == code(response)
+    assert "store `Time.now()`" in response.summary
+
+
 def start_large_write(world: World) -> list[Any]:
     """Return the future outcome of a write whose commit has computed only its first entries."""
     text = f"Set.sequence(0, {3 * tip.STEP_DOCUMENTS_MAX}).forEach(_ => E.create({{{OPENING}}}))"
