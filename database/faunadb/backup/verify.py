@@ -61,11 +61,14 @@ def find_manifest(
     try:
         return get_checked(objects, location, MANIFEST_BYTES_MAX, decode)
     except ObjectMissing as error:
-        if any(stored.key == location for stored in objects.list(folder)):
-            raise StoreFailed(
-                f"{location} is listed, but reading it returned 'not found'"
-            ) from error
+        _confirm_missing(objects, location, error)
         return None
+
+
+def _confirm_missing(objects: ObjectStore, key: str, error: ObjectMissing) -> None:
+    """Raise `StoreFailed` if the store lists an object whose read has raised `error`."""
+    if any(stored.key == key for stored in objects.list(key.rpartition("/")[0])):
+        raise StoreFailed(f"{key} is listed, but reading it returned 'not found'") from error
 
 
 def _decode_expected(block: memoryview, cluster_id: str, backup_id: str, sha256: str) -> Manifest:
@@ -105,10 +108,9 @@ def read_back(
     began_s = progress.busy_s()
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
-        if on_documents is None:
-            check_part(part, _fetch(objects, folder, part), folder)
-        else:
-            for pairs in read_part(part, _fetch(objects, folder, part), folder):
+        block = _fetch(objects, folder, part)
+        if on_documents is not None:
+            for pairs in read_part(part, block, folder):
                 on_documents(pairs)
                 if pairs[-1][0] >= _DOCUMENTS_END:
                     on_documents = None
@@ -189,20 +191,20 @@ def discard_unused_parts(objects: ObjectStore, manifest: Manifest) -> int:
 
 
 def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:
-    """Return a part that has the right size. The caller checks its digest."""
+    """Return a part that has the right size and digest. Raises `Corrupt` or `StoreFailed`."""
+    key = f"{folder}/{part.name}"
 
-    def complete(block: memoryview) -> memoryview:
-        if len(block) != part.stored_bytes:
-            check_part(part, block, folder)
+    def checked(block: memoryview) -> memoryview:
+        check_part(part, block, folder)
         return block
 
     try:
-        return get_checked(objects, f"{folder}/{part.name}", STORED_BYTES_MAX, complete)
-    except ObjectMissing:
+        return get_checked(objects, key, STORED_BYTES_MAX, checked)
+    except ObjectMissing as error:
+        _confirm_missing(objects, key, error)
         raise Corrupt(
             "backup",
-            f"{folder}/{part.name} is missing: expected {part.stored_bytes} bytes"
-            f" with SHA-256 {part.sha256}",
+            f"{key} is missing: expected {part.stored_bytes} bytes with SHA-256 {part.sha256}",
         ) from None
 
 

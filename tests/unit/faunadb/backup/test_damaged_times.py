@@ -27,7 +27,7 @@ from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.progress import Progress
 from faunadb.backup.replay import parse_time
-from faunadb.backup.stores.object_store import DAMAGED, StoreFailed
+from faunadb.backup.stores.object_store import DAMAGED, ObjectMissing, StoreFailed
 from faunadb.cli.backup.verify_archive import Verification
 from faunadb.cli.main import commands
 from faunadb.disk.lmdb_engine import LmdbEngine
@@ -310,3 +310,23 @@ def test_listing_that_omits_the_backups_cannot_make_a_verification_succeed(
     monkeypatch.setattr(site.store, "list", list_objects)
 
     assert site.verify(1, "--restore").exit_code in (74, 78)
+
+
+@pytest.mark.parametrize(("fault", "exit_code"), [("flipped", 0), ("not found", 74)])
+def test_one_bad_read_of_an_intact_part_is_not_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, exit_code: int
+) -> None:
+    site = Site(tmp_path, monkeypatch, Random(0))
+    read, numbers = site.store.get, count()
+
+    def get(key: str, bytes_max: int) -> memoryview:
+        data = read(key, bytes_max)
+        if "/data-" not in key or next(numbers):
+            return data
+        if fault == "not found":
+            raise ObjectMissing(key)
+        return memoryview(bytes([data[0] ^ 1]) + data[1:])
+
+    monkeypatch.setattr(site.store, "get", get)
+
+    assert exit_code == site.restore(TIMES[1]).exit_code  # Only the first backup precedes it.
