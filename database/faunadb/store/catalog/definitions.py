@@ -199,10 +199,16 @@ def free_index_id(buffer: Buffer, taken: Collection[int]) -> int:
     """Return the lowest index ID that is unused, not in `taken` and has no stored entries.
 
     The ID must also have no queued build, because the leader may be about to record its failure.
+    While a schema is being staged, the definitions before the query stay active and keep their IDs.
     """
+    definitions = [data for _, data in stored_collections(buffer)]
+    if buffer.is_staging:
+        start = keys.collection_prefix(buffer.scope, SystemCollection.COLLECTION)
+        active = mvcc.scan_newest(buffer.reader, start, keys.successor(start), buffer.ts)
+        definitions += [mvcc.decode_fields(one.raw, one.ts) for one in active if not one.deleted]
     used = {
         item["id"]
-        for _, data in stored_collections(buffer)
+        for data in definitions
         for item in (*backing_indexes(data), *backing_indexes(staged_definition(data)))
     }
     for number in count(INDEX_MIN):
