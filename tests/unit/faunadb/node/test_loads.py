@@ -564,3 +564,40 @@ def test_largest_metadata_with_transaction_times_is_loaded(site: Site) -> None:
     site.backup().to(site, "parent", "copy").run()
 
     assert 9_990 == site.run("Database.byName('child')!.data!.times.length", "copy")
+
+
+@pytest.mark.parametrize("ending", ["commit", "abandon"])
+@pytest.mark.parametrize("admin", ["collection Admin {}", ""], ids=["index", "collection"])
+def test_staged_index_does_not_take_the_id_of_an_empty_one_that_it_removes(
+    site: Site, admin: str, ending: str
+) -> None:
+    index = "{ index byEmail { terms [.email] } }"
+    site.run("Database.create({ name: 'mail' }).name")
+
+    def call(action: str, text: str = "", *, staged: bool = False) -> None:
+        request = SchemaRequest(action, (("main.fsl", text),) if text else (), staged=staged)
+        assert 200 == site.outcome(Query(SchemaCall(request), Caller(path=("mail",)))).http_status
+
+    call("update", f"collection Admin {index}\ncollection User {{}}")
+    call("update", f"{admin}\ncollection User {index}", staged=True)
+    site.run("[User.create({ email: 'eve' }).id, Admin.create({ email: 'boss' }).id]", "mail")
+    counts = "['eve', 'boss'].map(email => {}.byEmail(email).count())"
+
+    assert [0, 1] == site.run(counts.format("Admin"), "mail")
+    site.backup().to(site, "mail", "copy").run()
+    call(ending)
+    remaining, expected = ("User", [1, 0]) if ending == "commit" else ("Admin", [0, 1])
+    assert expected == site.run(counts.format(remaining), "mail")
+
+
+def test_largest_definition_with_transaction_times_is_loaded(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("faunadb.store.writes.document_writes.VERSION_BYTES_MAX", 40_000)
+    data = "{ times: Array.sequence(0, 9_000).map(_ => TransactionTime()) }"
+    site.run("Database.create({ name: 'parent' }).name")
+    site.run(f"Role.create({{ name: 'large', data: {data} }}).name", "parent")
+
+    site.backup().to(site, "parent", "copy").run()
+
+    assert site.run("Role.byName('large').exists()", "copy")

@@ -153,14 +153,15 @@ class DefinitionChecker:
             return
         if raw[0] != mvcc.LIVE:
             raise Malformed("it has a TTL, or is imported or compressed")
-        fields: Fields = mvcc.decode_fields(raw, ts)
-        if coll == SystemCollection.COLLECTION and STAGED in fields:  # Each part has the limits.
-            _check_storable(fields[STAGED])
-            _check_storable({name: value for name, value in fields.items() if name != STAGED})
+        written: Fields = mvcc.decode_fields(raw, None)  # with its shorter placeholders of times
+        if coll == SystemCollection.COLLECTION and STAGED in written:  # Each part has the limits.
+            _check_storable(written[STAGED])
+            _check_storable({name: value for name, value in written.items() if name != STAGED})
         else:
-            _check_storable(fields)
-        if mvcc.encode_version(mvcc.decode_fields(raw, None), None) != raw:
+            _check_storable(written)
+        if mvcc.encode_version(written, None) != raw:
             raise Malformed("it is not encoded as the store encodes it")  # such as repeated fields
+        fields: Fields = mvcc.decode_fields(raw, ts)
         if coll == _SOURCES:
             self._check_source(doc_id, fields)
         elif coll == SystemCollection.COLLECTION:
