@@ -158,6 +158,25 @@ def test_write_fails_if_an_entry_looks_up_a_definition(name: str, body: str) -> 
         store.data(f'Like.create({{ of: "{name}", key: "1" }}).id')
 
 
+def test_write_fails_if_an_entry_reads_a_stored_definition() -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body="d.first == d.second"))
+
+    with pytest.raises(QueryError, match="kind reads a field that holds the definition"):
+        store.data("Like.create({ first: User.definition, second: Like.definition }).id")
+
+
+def test_entry_does_not_depend_on_the_indexes_of_a_collection() -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body="d.target.coll.byName == null"))
+    store.data('Like.create({ id: 1, target: User("1") }).id')
+
+    store.data('User.definition.update({ indexes: { byName: { terms: [{ field: "n" }] } } }); null')
+    store.data("Like.byId(1)!.delete(); null")
+
+    assert [0, 0] == store.data("[true, false].map(kind => Like.byKind(kind).count())")
+
+
 def test_collection_with_an_index_on_names_can_be_deleted() -> None:
     store = RealStore()
     store.schema("update", NAMED.format(body="d.target.coll.toString()"))
