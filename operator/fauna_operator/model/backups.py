@@ -268,6 +268,7 @@ class Recovery(msgspec.Struct, frozen=True):
     needs_other_keys: bool = False  # some backups are in no window only for lack of their key
     latest: RestoreWork | None = None  # for the latest point; None if it has no backup
     needed_backups: frozenset[str] = frozenset()  # the IDs of those that no earlier one can replace
+    replaceable_backups: frozenset[str] = frozenset()  # the IDs of the other usable ones
 
     def __post_init__(self) -> None:
         ends = list(itertools.chain.from_iterable(self.windows))

@@ -59,6 +59,9 @@ def trim(objects: ObjectStore, cluster_id: str) -> int:
     """Delete obsolete objects and return their number. Raises `Corrupt` or `StoreFailed`."""
     removed = 0
     listed = [stored.key for stored in objects.list(cluster_id)]
+    # A deletion cannot be undone, so a backup counts as absent only if two listings omit it.
+    again = (stored.key for stored in objects.list(cluster_id) if f"/{MANIFEST}" in stored.key)
+    listed = sorted({*listed, *again})
     keys = [key.removesuffix(REFUSED) if key.count(REFUSED) == 1 else key for key in listed]
     for folder, index in _oldest_backups(objects, cluster_id, keys).items():
         listing = parse_listing(key for key in keys if key.startswith(f"{folder}/"))

@@ -38,6 +38,7 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     refused_objects: int = 0  # those among them that are known to fail authentication
     latest: RestoreWork | None = None  # for the latest point; None if the timeline has no backup
     needed_backups: tuple[str, ...] = ()  # the IDs of those that no earlier backup can replace
+    replaceable_backups: tuple[str, ...] = ()  # the IDs of the other usable ones
 
 
 def assess(
@@ -83,7 +84,8 @@ def assess(
     if current and current[-1].backups:
         manifest = backup_for_latest(current[-1].backups).manifest
         latest = RestoreWork(Work.of_backup(manifest), log_after(manifest))
-    needed = (each for timeline in timelines for each in _needed_backups(timeline))
+    needed = [each.manifest.backup_id for one in timelines for each in _needed_backups(one)]
+    usable = {each.manifest.backup_id for one in timelines for each in one.backups}
     windows = tuple(sorted(window for each in timelines for window in each.windows()))
     return Recovery(
         windows=windows,
@@ -93,7 +95,8 @@ def assess(
         needs_other_keys=bool(encrypted) or any(each.is_refused for each in catalog.unusable),
         refused_objects=len(catalog.refused),
         latest=latest,
-        needed_backups=tuple(each.manifest.backup_id for each in needed),
+        needed_backups=tuple(needed),
+        replaceable_backups=tuple(sorted(usable.difference(needed))),
     )
 
 

@@ -202,7 +202,8 @@ def _last_number(observed: Observation) -> int:
 def _surplus(observed: Observation, now: float) -> Iterator[Expire]:
     """Expire the older automatic backups on which no recoverable time depends.
 
-    A failed backup can have left usable data, so it is treated like a completed one.
+    A completed backup stays unless the check has found its replacement, because a check can also
+    have failed to read it. A failed backup stays only if it has left data that is needed.
     """
     recovery = observed.recovery(now)
     if not recovery.checked_us or recovery.latest is None or recovery.needs_other_keys:
@@ -218,6 +219,8 @@ def _surplus(observed: Observation, now: float) -> Iterator[Expire]:
         for backup in ended[:-HISTORY_MAX]:
             is_checked = epoch(backup.record.completed_at) < recovery.checked_us / 1e6
             is_needed = backup.spec.keep or backup.stored_id in recovery.needed_backups
+            if phase == BackupPhase.COMPLETED:
+                is_needed |= backup.stored_id not in recovery.replaceable_backups
             if is_checked and not is_needed and backup.name not in observed.in_use:
                 why = f"{HISTORY_MAX} later automatic backups exist"
                 yield Expire(backup.name, backup.uid, backup.resource_version, why)

@@ -3,7 +3,9 @@
 import asyncio
 import time
 from contextlib import closing
+from itertools import count
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -244,8 +246,29 @@ def test_only_needed_backups_extend_the_recoverable_times(
     before = archive.check()
     assert has_gap or "b3" not in before.needed_backups
 
-    for backup_id in {"b1", "b2", "b3", "b4"} - set(before.needed_backups):
+    assert ["b1", "b2", "b3", "b4"] == sorted(before.needed_backups + before.replaceable_backups)
+    for backup_id in before.replaceable_backups:
         discard(archive.objects, CLUSTER_ID, backup_id)
     trim(archive.objects, CLUSTER_ID)
 
     assert before.windows == archive.check().windows
+
+
+@pytest.mark.parametrize("stale_listing", [0, 1])
+def test_backup_that_one_listing_omits_keeps_its_segments(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stale_listing: int
+) -> None:
+    archive = Archive(tmp_path)
+    archive.history.write(5).archive(6, 6)
+    archive.history.backup("b2", 5.5)
+    before = archive.check().windows
+    listing, numbers = archive.objects.list, count()
+
+    def list_objects(*arguments: Any) -> list[Any]:
+        is_stale = next(numbers) == stale_listing
+        return [each for each in listing(*arguments) if not is_stale or "/b1/" not in each.key]
+
+    monkeypatch.setattr(archive.objects, "list", list_objects)
+    trim(archive.objects, CLUSTER_ID)
+
+    assert before == archive.check().windows

@@ -53,6 +53,7 @@ class Timed(ArchivedCluster):
             "windows": [[1, 2]],
             "latest": {"backup": DATA, "log": log},
             "needed_backups": ["first", *needed],
+            "replaceable_backups": sorted(set(self.automatic) - set(needed)),
         }
 
     def end(self, name: str, **status: Any) -> None:
@@ -167,6 +168,22 @@ def test_target_holds_under_a_steady_load_and_two_backups_are_kept() -> None:
     assert cluster.automatic[1:] == cluster.unexpired  # The last one has not completed.
     assert "Restore" == cluster.env.objects["FaunaBackup", FIRST]["spec"]["verify"]
     assert not cluster.env.status("first").get("expired")
+
+
+def test_backup_that_the_check_has_not_found_is_kept() -> None:
+    cluster = Timed("5m")
+    while len(cluster.automatic) < 4:
+        cluster.replay(30_000_000)
+        cluster.recovery["replaceable_backups"] = cluster.automatic[1:]
+        cluster.wait()
+        for name in cluster.automatic:
+            if not cluster.env.status(name):
+                cluster.complete(name)
+    assert FIRST in cluster.unexpired
+
+    cluster.replay(0)
+    cluster.wait()
+    assert FIRST not in cluster.unexpired
 
 
 @pytest.mark.parametrize("measurements", [None, {"read": {**DATA, "duration": "1h"}}])
