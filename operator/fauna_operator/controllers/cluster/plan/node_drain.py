@@ -9,6 +9,7 @@ Invariant: the member never leaves before its successor holds the data, even wit
 `spec.updateStrategy.allowRemoveFirst`.
 """
 
+from fauna_operator.controllers.cluster.drains import NODE_DRAIN
 from fauna_operator.controllers.cluster.plan import membership
 from fauna_operator.controllers.cluster.plan.placement import has_eligible_node
 from fauna_operator.controllers.cluster.plan.replacement import drained_member
@@ -40,18 +41,18 @@ def obstacle(view: View) -> str:
         return ""
     return (
         membership.self_healing_blocker(view)
-        or _health_obstacle(view, outgoing)
+        or _health_obstacle(view)
         or _rate_obstacle(view)
         or ("" if has_eligible_node(view) else "no other node is eligible for a new member")
     )
 
 
-def _health_obstacle(view: View, outgoing: int) -> str:
-    """The outgoing member is exempt, because the drain may have evicted it already."""
+def _health_obstacle(view: View) -> str:
+    """The members on drained nodes are exempt, because they may have been evicted already."""
     for peer in view.configuration.members:
         pod = view.observed.pod(peer.id)
         is_serving = pod is not None and pod.is_in_service and view.healthy(peer.id)
-        if peer.id != outgoing and not is_serving:
+        if view.replacements.get(peer.id) != NODE_DRAIN and not is_serving:
             return f"member {peer.id} is not healthy"
     if len(view.configuration.members) != view.desired.spec.replicas:
         return "the cluster is being scaled"

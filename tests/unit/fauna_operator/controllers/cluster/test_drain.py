@@ -215,3 +215,19 @@ def test_unschedulable_successors_are_abandoned_at_a_limited_rate() -> None:
     assert [(1, 1), (2, 1), (2, 0), (2, 0), (3, 1), (3, 0), (3, 0)] == attempts
     assert "3 successors were abandoned" in degraded_message(env)
     assert READY == conditions(env)["Ready"]
+
+
+@pytest.mark.parametrize(("replicas", "drained"), [(4, (2, 4)), (5, (2, 3))])
+def test_members_that_were_evicted_together_are_all_replaced(
+    replicas: int, drained: tuple[int, int]
+) -> None:
+    """The PodDisruptionBudget allows both evictions."""
+    env = draining(replicas, drained[0], evict=True, selfHealing=ON_DRAIN)
+    env.put(node("n7"))
+    env.node_of(drained[1])["spec"]["unschedulable"] = True
+    del env.objects["Pod", f"{NAME}-{drained[1]}"]
+
+    run(env, step_s=5)
+
+    assert {*env.voters, *env.learners}.isdisjoint(drained)
+    assert READY == conditions(env)["Ready"]
