@@ -240,8 +240,10 @@ CASED_CHARS_ON_LOOP_MAX = 16_000  # `pinned` takes about a microsecond for each 
 
 
 def _with_case(rt: Runtime, mapping: Callable[[str], str], text: str) -> str:
-    if len(text) > CASED_CHARS_ON_LOOP_MAX and not text.isascii():
-        rt.require_worker()
+    if not text.isascii():
+        if len(text) > CASED_CHARS_ON_LOOP_MAX:
+            rt.require_worker()
+        rt.charge(min(len(text), CASED_CHARS_ON_LOOP_MAX) >> 2)
     return checked_string(rt, pinned(mapping, text))
 
 

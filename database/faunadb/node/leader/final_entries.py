@@ -1,7 +1,7 @@
 """The leader's computation of the index entries that depend on a transaction's timestamp.
 
 It runs a tenant's code on the event loop while all other writes wait, so each piece of the work and
-their sum are limited. The limits count steps and bytes, and never time. The outcome of a write
+their sum are limited. These limits count steps and bytes, and never time. The outcome of a write
 therefore does not depend on the load (safety rules 29 and 52 in `docs/internals/safety.md`).
 """
 

@@ -25,9 +25,14 @@ from faunadb.model.schema import Schema
 from faunadb.node.call import Call
 from faunadb.node.freeing import free_later
 from faunadb.node.leader.final_entries import finalize
-from faunadb.node.leader.write_errors import NOT_PROPOSED, SCHEMA_LOADING, STALLED_COMMIT
+from faunadb.node.leader.write_errors import (
+    NOT_PROPOSED,
+    SCHEMA_LOADING,
+    SLOW_COMMIT,
+    STALLED_COMMIT,
+)
 from faunadb.node.overload.pauses import Evaluation, Failure
-from faunadb.node.overload.stalls import COMMIT_STALL_S, Stage
+from faunadb.node.overload.stalls import Stage
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.requests import Evaluated, Query
@@ -64,6 +69,10 @@ from faunadb.store.writes.increments import with_totals, with_totals_in_steps
 # and each page may need a disk read.
 BACKGROUND_STEP_S_MAX = 0.005
 STEP_DOCUMENTS_MAX = 100  # The pending documents of one step, which has the same time limit.
+# The backstop for work that counts too little against the size of its transaction. It fails only
+# that write, because a user who could cause a refusal of all users would have a stronger attack.
+COMMIT_CPU_S_MAX = 0.5
+COMMIT_WRITE_CPU_S = 5e-6  # in addition, for each other write to the same indexes
 SCHEMA_STEPS_MAX = 40  # in which a commit loads a large schema
 SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
@@ -284,13 +293,14 @@ class LeaderTip:
             tip=lambda: self._view().tip,
             on_internal_error=self._engine.on_internal_error,
         )
-        cpu_s = 0.0
+        assert evaluated.effects.pending is not None
+        cpu_left_s = COMMIT_CPU_S_MAX + COMMIT_WRITE_CPU_S * len(evaluated.effects.pending.writes)
         while not stalls.is_barred(query, Stage.COMMIT):
             if self._clock.monotonic_s() >= write.deadline_s:
                 raise DeadlineExceeded(NOT_PROPOSED)
             is_late = _is_late(self._clock)
             stalls.begin_turn()
-            cpu_s -= stalls.cpu_s()
+            began_cpu_s = stalls.cpu_s()
             try:
                 for _ in range(STEP_DOCUMENTS_MAX):
                     next(pieces)
@@ -300,9 +310,9 @@ class LeaderTip:
                 return cast("Evaluated", end.value)
             finally:
                 stalls.end_turn(query, Stage.COMMIT)
-            cpu_s += stalls.cpu_s()
-            if cpu_s >= COMMIT_STALL_S:
-                stalls.record(query, cpu_s, Stage.COMMIT)
+            cpu_left_s -= stalls.cpu_s() - began_cpu_s
+            if cpu_left_s <= 0:
+                raise DeadlineExceeded(SLOW_COMMIT)
             yield ()
         raise TooManyPending(STALLED_COMMIT, retry_after_s=60)
 

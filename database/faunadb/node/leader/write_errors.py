@@ -51,6 +51,11 @@ THROTTLED = (
     "in each query, or return less data."
 )
 NOT_PROPOSED = "The deadline passed before the write was proposed."
+SLOW_COMMIT = (
+    "The write was not applied. Computing its index entries that depend on `TransactionTime()` "
+    "held up all other writes for too long. Write fewer documents at once, simplify the computed "
+    "field, or store `Time.now()` instead."
+)
 STALLED_COMMIT = (
     "The write was not applied. An indexed computed field that reads `TransactionTime()` has "
     "stalled the leader, which refuses such writes from these callers for ten minutes. Simplify "

@@ -27,7 +27,6 @@ from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import ROLE_KEYS, UNVERIFIED, USERS, TenantPath, group_of
 
 STALL_S = 0.1  # of CPU time in one turn; a leader can lose leadership after five times as much
-COMMIT_STALL_S = 2.0  # in all steps of one commit; the largest transaction takes about a third
 MOVED_S = 600.0
 SINGLE_KEYS_MAX = 2  # of one top-level database, that are moved without its other keys
 # Reading the CPU time takes a system call, so turns that begin within this time share one reading.
@@ -57,7 +56,7 @@ class Stage(Flag):
 
 
 class Stall(NamedTuple):
-    """A turn or a commit of `query` that has used `cpu_s` while others waited."""
+    """A turn of `query` that has used `cpu_s` without a pause."""
 
     query: Query
     cpu_s: float
@@ -114,23 +113,17 @@ class Stalls:
 
     def end_turn(self, query: Query, stage: Stage = Stage.EVALUATION) -> None:
         """Move the callers of `query` if the turn was a stall."""
-        if self._now_s() - self._read_at_s < STALL_S:
+        if self._now_s() - self._read_at_s < STALL_S or query.caller.claim is None:
             return
         cpu_s = self.cpu_s() - self._read_cpu_s
         if cpu_s >= STALL_S:
-            self.record(query, cpu_s, stage)
-
-    def record(self, query: Query, cpu_s: float, stage: Stage) -> None:
-        """Move the callers of `query`, which has held up others for `cpu_s` of CPU time."""
-        if query.caller.claim is None:
-            return
-        party = self._party_to_move(query)
-        for earlier in self._moves_of(query):
-            stage |= earlier.stages
-        self._moves.pop(party, None)
-        self._moves[party] = _Move(self._now_s() + MOVED_S, stage)
-        self.total += 1
-        self.on_stall(Stall(query, cpu_s, party.kind))
+            party = self._party_to_move(query)
+            for earlier in self._moves_of(query):
+                stage |= earlier.stages
+            self._moves.pop(party, None)
+            self._moves[party] = _Move(self._now_s() + MOVED_S, stage)
+            self.total += 1
+            self.on_stall(Stall(query, cpu_s, party.kind))
 
     def _party_to_move(self, query: Query) -> _Party:
         self._expire()

@@ -17,9 +17,9 @@ import pytest
 from faunadb.api.auth.header import Authenticator
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.runtime.registry import METHODS
-from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.leader.tip import COMMIT_CPU_S_MAX, LeaderTip
+from faunadb.node.leader.write_errors import SLOW_COMMIT
 from faunadb.node.overload.stalls import (
-    COMMIT_STALL_S,
     MOVED_S,
     PRECISION_S,
     SINGLE_KEYS_MAX,
@@ -278,19 +278,19 @@ def test_commit_stalls_the_leader_only_once(world: World) -> None:
     assert 3 == world.data(world.leader, f"{THREE_EVENTS}; Event.all().count()", other)
 
 
-def test_commit_whose_short_steps_add_up_is_a_stall(world: World) -> None:
+def test_commit_whose_short_steps_add_up_fails_alone(world: World) -> None:
     world.change(EVENTS)
     caller = world.caller("server key")
-    world.data(world.leader, STALL, caller)
-    world.stalls.clear()
+    world.data(world.leader, STALL, caller)  # Its provisional entries are now computed in workers.
     world.turn_s = world.turn_cpu_s = STALL_S / 2
-    count = round(2 * COMMIT_STALL_S / world.turn_s)
-    text = f"Array.sequence(0, {count}).forEach(_ => Event.create({{ at: TransactionTime() }}))"
+    text = "Array.sequence(0, 40).forEach(_ => Event.create({ at: TransactionTime() }))"
+    before_s = world.cpu_s
 
     outcome = world.run(world.leader, query(text, caller=caller))
 
-    assert 429 == outcome.http_status
-    assert [pytest.approx(COMMIT_STALL_S, abs=STALL_S)] == [each.cpu_s for each in world.stalls]
+    assert SLOW_COMMIT in str(outcome)
+    assert pytest.approx(COMMIT_CPU_S_MAX, abs=STALL_S) == world.cpu_s - before_s
+    assert 3 == world.data(world.leader, f"{THREE_EVENTS}; Event.all().count()", caller)
 
 
 def test_commit_gives_up_on_a_schema_that_it_cannot_load(world: World, monkeypatch: Any) -> None:
