@@ -114,7 +114,8 @@ class Verification:
             catalog = read_catalog(self._objects, self._cluster_id)
             backups = [b for b in _same_timeline(catalog, start) if b.manifest.index >= start.index]
             listed = {each.manifest.backup_id for each in backups}
-            if start.backup_id not in listed | {each.backup_id for each in catalog.unusable}:
+            listed |= {each.backup_id for each in catalog.unusable if not each.is_incomplete}
+            if start.backup_id not in listed:
                 raise StoreFailed(f"the store does not list backup {start.backup_id}; try again")
             with suppress(_Restart):
                 self._check_timeline(backups)

@@ -265,6 +265,8 @@ def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
 def reverse(rt: Runtime, this: SetValue) -> SetValue:
     """Return the set in reverse order.
 
+    As in Fauna, a second call does not undo the first for a collection or an index.
+
     Book.all().reverse().map(.title) // => { data: ["Ulysses", "Hamlet", "Emma"] }
     """
     return reversed_set(rt, this)

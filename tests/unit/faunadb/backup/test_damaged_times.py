@@ -295,9 +295,10 @@ def test_wrong_key_is_not_treated_as_damage(
     assert "take a new backup" not in error_of(verified)
 
 
+@pytest.mark.parametrize("omitted", ["/b1/", "/b1/manifest"])
 @pytest.mark.parametrize("stale_listing", range(6))
-def test_listing_that_omits_the_backups_cannot_make_a_verification_succeed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stale_listing: int
+def test_listing_that_omits_the_backup_cannot_make_a_verification_succeed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stale_listing: int, omitted: str
 ) -> None:
     site = Site(tmp_path, monkeypatch, Random(0))
     site.damage(sorted(key for key in site.store.data if "/log/" in key)[2], "flipped")
@@ -305,7 +306,7 @@ def test_listing_that_omits_the_backups_cannot_make_a_verification_succeed(
 
     def list_objects(*arguments: Any) -> list[Any]:
         is_stale = next(numbers) == stale_listing
-        return [each for each in listing(*arguments) if not is_stale or "/log/" in each.key]
+        return [each for each in listing(*arguments) if not is_stale or omitted not in each.key]
 
     monkeypatch.setattr(site.store, "list", list_objects)
 
