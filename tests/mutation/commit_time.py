@@ -136,8 +136,8 @@ MUTATIONS = (
     Mutation(
         name="final entries do not count against the size",
         file="store/writes/pending.py",
-        old="steps, entries or increments",
-        new="steps, ()",
+        old="steps, entries, increments",
+        new="steps, {}, {}",
         test=f"{TESTS}::test_entries_that_only_the_commit_finds_count_against_the_size",
     ),
 )

@@ -27,18 +27,15 @@ from faunadb.store.meter import sorting_bytes
 from faunadb.store.writes.effects import Effects, ReadSet
 from faunadb.store.writes.pending import with_final_entries
 
-# The sums for one commit. Each allows about as much work as the size limit of its transaction.
-KEYS_MAX = 50_000  # that the unique checks visit
-SORTING_BYTES_MAX = 16 * 1024 * 1024  # in the units of `sorting_bytes`
+KEYS_MAX = 50_000  # that the unique checks of one commit visit together
 # It leaves one document about 2,000 characters that are not ASCII, or 25 ms for the slowest ones.
 # More could be a stall, after which the writes of other users would be refused.
 _STEP_CHARACTER_WEIGHT = 4
 
 _TOO_LARGE = (
     "The write was not applied. An index entry depends on `TransactionTime()`, and its document is "
-    "too large to be indexed during the commit, alone or with the others of its transaction. Index "
-    "fewer or smaller values together with that time, write fewer documents at once, or store "
-    "`Time.now()` in its place."
+    "too large to be indexed during the commit. Index fewer or smaller values together with that "
+    "time, or store `Time.now()` in its place."
 )
 _TOO_MANY_VERSIONS = (
     "The write was not applied. A unique value depends on `TransactionTime()` and changed before "
@@ -48,10 +45,9 @@ _TOO_MANY_VERSIONS = (
 
 @dataclass
 class _Work:
-    """The sums over the steps of one commit."""
+    """The sum over the steps of one commit."""
 
     keys: int = 0
-    sorting_bytes: int = 0
 
 
 class _StepReader(MeteredReader):
@@ -65,9 +61,6 @@ class _StepReader(MeteredReader):
 
     def charge_sorting(self, values: Sequence[Value]) -> None:
         self.charge_memory(sorting_bytes(values, _STEP_CHARACTER_WEIGHT))
-        self._work.sorting_bytes += sorting_bytes(values)
-        if self._work.sorting_bytes > SORTING_BYTES_MAX:
-            raise OverBudget("memory")
 
     def _charge(self, value: bytes) -> None:
         super()._charge(value)

@@ -12,7 +12,7 @@ The leader computes the entries of pending documents with the timestamp (`writes
 safety rule 52 in `docs/internals/safety.md`.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Protocol
 
@@ -26,6 +26,8 @@ from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries, 
 from faunadb.store.indexes.totals import Increments, add_document
 from faunadb.store.keyspace.key_encoding import has_transaction_time
 from faunadb.store.keyspace.keys import key_owner
+from faunadb.store.keyspace.mvcc import decode_values
+from faunadb.store.meter import sorting_bytes
 
 # What the work at the commit counts against the size limit of its transaction. All other writes
 # wait for that work, so the limit must allow no more of it than takes about 0.15 s.
@@ -76,14 +78,21 @@ class PendingDocument(msgspec.Struct, frozen=True, array_like=True, gc=False):
     original_ts: int | None
     provisional: tuple[bytes, ...] = ()
 
-    def size_bytes(self, steps: Sequence[int], prefixes: Iterable[bytes]) -> int:
+    def size_bytes(
+        self, steps: Sequence[int], entries: Mapping[bytes, Entry], increments: Increments
+    ) -> int:
         """Return what it counts against its transaction, for these entries or totals.
 
         `steps` has those of each computed field that is evaluated.
         """
-        data_bytes = len(self.data) + len(self.known) + sum(map(len, prefixes))
-        fixed_bytes = DOCUMENT_BYTES * max(1, len(steps))
-        return fixed_bytes + DATA_WEIGHT * data_bytes + STEP_BYTES * sum(steps)
+        data_bytes = len(self.data) + len(self.known) + sum(map(len, [*entries, *increments]))
+        rows = filter(None, [decode_values(entry.raw, None) for entry in entries.values()])
+        return (
+            DOCUMENT_BYTES * max(1, len(steps))
+            + DATA_WEIGHT * data_bytes
+            + STEP_BYTES * sum(steps)
+            + sum(map(sorting_bytes, rows))
+        )
 
 
 class Provisional(msgspec.Struct, frozen=True, gc=False):
@@ -172,12 +181,8 @@ def _provisional(
             "together with that time, or store `Time.now()` in its place.",
         )
     context = with_values(context, values)
-    increments: Increments = {}
-    if index.is_aggregate:
-        add_document(increments, context, index, document)
-    prefixes = tuple(
-        increments if index.is_aggregate else compute_entries(context, index, document)
-    )
+    entries, increments = entries_or_increments(context, index, document)
+    prefixes = (*entries, *increments)
     pending = PendingDocument(
         coll.id,
         index.id,
@@ -190,7 +195,18 @@ def _provisional(
     )
     context.meter.charge_decoding(pending.data + pending.known)
     stored = [prefix for prefix in prefixes if prefix in before]
-    return Provisional(pending, pending.size_bytes(steps, prefixes), stored, increments)
+    return Provisional(pending, pending.size_bytes(steps, entries, increments), stored, increments)
+
+
+def entries_or_increments(
+    context: IndexContext, index: IndexDefinition, document: Document
+) -> tuple[dict[bytes, Entry], Increments]:
+    """Return what a document adds to an index or to its totals. One of the two is empty."""
+    increments: Increments = {}
+    if not index.is_aggregate:
+        return compute_entries(context, index, document), increments
+    add_document(increments, context, index, document)
+    return {}, increments
 
 
 def with_values(context: IndexContext, values: Fields) -> IndexContext:

@@ -14,9 +14,13 @@ import msgspec
 from faunadb.model.codec import decode_value
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Schema
 from faunadb.model.values import Fields, Time, resolved
-from faunadb.store.indexes.commit_time import FieldEvaluator, PendingDocument, with_values
-from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries
-from faunadb.store.indexes.totals import Increments, add_document
+from faunadb.store.indexes.commit_time import (
+    FieldEvaluator,
+    PendingDocument,
+    entries_or_increments,
+    with_values,
+)
+from faunadb.store.indexes.entries import Entry, IndexContext
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.meter import meter_of
 from faunadb.store.writes.buffer import Buffer
@@ -91,13 +95,8 @@ def _add_entries(
             steps.append(spent)
     context = IndexContext(buffer.scope, coll, evaluator.compute, buffer.ts, meter)
     context = with_values(context, values)
-    entries = {}
-    increments: Increments = {}
-    if index.is_aggregate:
-        add_document(increments, context, index, document)
-    else:
-        entries = compute_entries(context, index, document)
-    buffer.reserved_bytes += pending.size_bytes(steps, entries or increments)
+    entries, increments = entries_or_increments(context, index, document)
+    buffer.reserved_bytes += pending.size_bytes(steps, entries, increments)
     buffer_increments(buffer, increments)
     buffer.write(entries.items())  # It checks the size even without entries.
     return entries

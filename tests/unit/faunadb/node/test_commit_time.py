@@ -316,19 +316,19 @@ def test_unique_checks_of_one_commit_share_a_limit(monkeypatch: pytest.MonkeyPat
     assert 200 == world.write(creation.format(2, OPENING), "worker").http_status
 
 
-@pytest.mark.parametrize(("character", "expected"), [("a", 200), ("\ufdfa", "invalid_request")])
-def test_sort_keys_of_one_commit_share_a_limit(
-    monkeypatch: pytest.MonkeyPatch, character: str, expected: object
+@pytest.mark.parametrize("condition", ["true", "e.t >= e.from"], ids=["query", "only the commit"])
+@pytest.mark.parametrize(("character", "is_refused"), [("a", False), ("\u00e9", True)])
+def test_sort_keys_count_against_the_size_of_the_transaction(
+    condition: str, character: str, *, is_refused: bool
 ) -> None:
-    """Only the commit finds the values, and no document exceeds a limit by itself."""
-    world = World(
-        'indexes: {by: {values: [{field: "c"}]}}', c="e => if (e.t >= e.from) e.title else null"
-    )
-    monkeypatch.setattr(final_entries, "SORTING_BYTES_MAX", final_entries.SORTING_BYTES_MAX // 16)
+    """No document exceeds a limit by itself."""
+    body = f"e => if (e.t != null && {condition}) e.title else null"
+    world = World('indexes: {by: {values: [{field: "c"}]}}', c=body)
     document = f'{{title: "{character * 256}", {OPENING}}}'
-    text = f"Array.sequence(0, 10).forEach(_ => E.create({document}))"
 
-    assert expected == code(world.write(text, "worker"))
+    response = world.write(f"Array.sequence(0, 130).forEach(_ => E.create({document}))", "worker")
+
+    assert is_refused == ("Transaction exceeded limit" in response.summary)
 
 
 def near(offset_us: int) -> str:
