@@ -473,9 +473,9 @@ class Simulation:
         leader = self._leader()
         if leader is None:
             return False
-        if not leader.member.state.is_open:
+        if not leader.member.leadership.is_open:
             leader.do(leader.member.leadership.enable_writes)
-        return leader.member.state.is_open
+        return leader.member.leadership.is_open
 
     def _is_scaled_up(self) -> bool:
         leader = self._leader()

@@ -205,7 +205,8 @@ class MemberAdmin:
     async def open(self, request: OpenRequest) -> None:
         """Enable client writes, once the committed configuration has enough voters."""
         node, member = self._require_leader()
-        if member.state.is_open:
+        leadership = member.leadership
+        if leadership.is_open:
             return
         committed = member.core.committed_configuration.value
         if committed.voters_outgoing or len(committed.voters) < request.voters:
@@ -214,8 +215,8 @@ class MemberAdmin:
                 f"the cluster has {len(committed.voters)} of {request.voters} required voters; "
                 "retry when the membership changes are complete",
             )
-        node.act(member.leadership.enable_writes)
-        await self._wait_until(lambda: member.state.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
+        node.act(leadership.enable_writes)
+        await self._wait_until(lambda: leadership.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
 
     async def membership(self, request: MembershipRequest) -> ConfigurationReport:
         """Carry out one membership change, and return the committed configuration."""

@@ -147,6 +147,14 @@ class Leadership(LeaderRole, Proposer):
         if self.leader is not None:
             self.leader.propose(command)
 
+    @property
+    def is_open(self) -> bool:
+        """Whether this leader has applied the entry that enables writes, and none that ends it.
+
+        After a recovery, the state is still open until it has applied the last entries of the log.
+        """
+        return self.leader is not None and self.leader.is_open and self._state.is_open
+
     def enable_writes(self) -> None:
         """Propose to enable client writes (safety rule 26). Does nothing except on the leader."""
         self.propose(EnableWrites())

@@ -6,7 +6,7 @@ Safety rules are numbered as in docs/internals/safety.md.
 import pytest
 
 from faunadb.errors import InvalidRequest, OutcomeUnknown, ResponseNotStored, TooManyPending
-from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.model.codec import DisableWrites, QueryResponse, RequestId
 from faunadb.node.call import Call
 from faunadb.node.leader.leader import PROPOSALS_PENDING_MAX
 from faunadb.node.requests import NotReadOnly, Outcome
@@ -554,3 +554,19 @@ def test_log_output_follows_error_in_summary(one: Host) -> None:
     assert "info at *query*:1: before" == logged
     assert debugged.startswith("info: 1\nat *query*:2:")
     assert "dbg(1)" in debugged
+
+
+def test_leader_is_not_open_while_an_entry_that_disables_writes_awaits_its_application() -> None:
+    """A request to enable writes would otherwise succeed without an effect after a recovery."""
+    cluster = Cluster(3)
+    leader = cluster.elect()
+    leadership = leader.member.leadership
+    assert leadership.is_open
+
+    leadership.propose(DisableWrites())
+    assert leader.state.is_open
+    assert not leadership.is_open
+
+    leadership.enable_writes()
+    cluster.pump()
+    assert leadership.is_open
