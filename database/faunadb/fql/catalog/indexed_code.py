@@ -63,6 +63,13 @@ def forbidden_operations(
     return analysis.found
 
 
+def global_names(rt: Runtime, body: nodes.Lambda | nodes.ShortLambda) -> set[str]:
+    """Return the names in `body` that are not its own parameters or variables."""
+    analysis = _Analysis(rt, (), (), ())
+    analysis.enter(_Closure(body, {}), [[_DOCUMENT]])
+    return analysis.global_names
+
+
 def _merged(alternatives: Sequence[_Values]) -> _Values:
     return list({id(value): value for values in alternatives for value in values}.values())
 
@@ -81,6 +88,7 @@ class _Analysis:
         functions: Container[str],
     ) -> None:
         self.found: set[str] = set()
+        self.global_names: set[str] = set()
         self._rt = rt
         self._computed = computed
         self._collections = collections
@@ -159,6 +167,7 @@ class _Analysis:
         return values
 
     def _global(self, name: str) -> _Values:
+        self.global_names.add(name)
         if name in self._functions:
             self.found.add("call UDFs")
         elif name in self._collections or name in SYSTEM_BY_NAME:

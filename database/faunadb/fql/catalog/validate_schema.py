@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from faunadb.fql.catalog.indexed_code import forbidden_operations, indexed_fields
+from faunadb.fql.catalog.indexed_code import forbidden_operations, global_names, indexed_fields
 from faunadb.fql.documents.type_errors import find_mismatches, type_text
 from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.fsl.printer import fits_parameters
@@ -30,7 +30,6 @@ from faunadb.fql.syntax.nodes import (
     TypeFunction,
     TypeLiteral,
     TypeName,
-    Variable,
 )
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_type
 from faunadb.fql.syntax.unparse import unparse
@@ -187,10 +186,8 @@ def _used_name_errors(
         data: dict[str, Any] = document.data
         computed = data.get("computed_fields", {}) if document.id in rt.schema.collections else {}
         for field in sorted(indexed_fields(data) & computed.keys()):
-            body = computed[field]["body"]
-            rt.compiler.check(body)
-            used = {node.name for node in walk_nodes(parse_lambda(body)) if type(node) is Variable}
-            for name in sorted(used & changed):
+            rt.compiler.check(computed[field]["body"])
+            for name in sorted(global_names(rt, parse_lambda(computed[field]["body"])) & changed):
                 yield SchemaError(
                     (document.coll, data["name"]),
                     f"The definition {name} cannot be created, renamed or deleted, because the "

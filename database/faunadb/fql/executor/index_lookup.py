@@ -99,8 +99,6 @@ class IndexMethod:
 
 def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
     """Return a collection's index as a callable, or None if it has no index of that name."""
-    if rt.computing:  # An entry must not depend on other indexes.
-        raise QueryError("invalid_effect", "An indexed computed field cannot read the database.")
     method: IndexMethod | None = rt.schema.bindings.get((coll_id, name))
     if method is None:
         coll = rt.schema.collections.get(coll_id)

@@ -99,14 +99,11 @@ def definition_value(rt: Runtime, ref: Ref, at: int | None) -> Doc:
 
     It follows a rename. Its name is "" once the definition has been deleted.
     """
-    if rt.computing:
-        raise NotIndexable(
-            "reads a field that holds the definition of a collection or function. Store its name "
-            "instead, or move the definition into another field."
-        )
     is_collection = ref.coll == SystemCollection.COLLECTION
     found = (rt.schema.collections if is_collection else rt.schema.functions).get(ref.id)
     name = "" if found is None else found.name
+    if rt.computing:  # Names decide equality, on which an index entry can depend.
+        name = name or str(ref.id)
     return Doc(ref.coll, ref.id, at, name=name, author=rt.context, stored_as=ref)
 
 

@@ -158,23 +158,42 @@ def test_write_fails_if_an_entry_looks_up_a_definition(name: str, body: str) -> 
         store.data(f'Like.create({{ of: "{name}", key: "1" }}).id')
 
 
-def test_write_fails_if_an_entry_reads_a_stored_definition() -> None:
+def test_entry_that_compares_stored_definitions_survives_their_deletion() -> None:
     store = RealStore()
-    store.schema("update", NAMED.format(body="d.first == d.second"))
+    store.schema("update", NAMED.format(body="d.first == d.second") + "\ncollection Other {}")
+    store.data("Like.create({ id: 1, first: User.definition, second: Other.definition }).id")
 
-    with pytest.raises(QueryError, match="kind reads a field that holds the definition"):
-        store.data("Like.create({ first: User.definition, second: Like.definition }).id")
+    store.data("User.definition.delete(); Other.definition.delete(); null")
+    assert 1 == store.data("Like.byKind(false).count()")
+    store.data("Like.byId(1)!.delete(); null")
+    assert 0 == store.data("Like.byKind(false).count()")
 
 
-def test_entry_does_not_depend_on_the_indexes_of_a_collection() -> None:
+def test_unknown_member_of_a_collection_is_null_in_an_entry() -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body="d.target.coll.name ?? 1"))
+    store.data('Like.create({ target: User("1") }).id')
+
+    assert 1 == store.data("Like.byKind(1).count()")
+
+
+@pytest.mark.parametrize("body", ["{ let sum = d.n; sum }", "[d.n].fold(0, (sum, n) => sum + n)"])
+def test_variable_of_an_indexed_field_reserves_no_name(body: str) -> None:
+    store = RealStore()
+    store.schema("update", NAMED.format(body=body))
+
+    store.data('Function.create({ name: "sum", body: "x => x" }); null')
+    store.data('Function.byName("sum")!.delete(); null')
+
+
+def test_write_fails_if_an_entry_depends_on_another_index() -> None:
     store = RealStore()
     store.schema("update", NAMED.format(body="d.target.coll.byName == null"))
     store.data('Like.create({ id: 1, target: User("1") }).id')
-
     store.data('User.definition.update({ indexes: { byName: { terms: [{ field: "n" }] } } }); null')
-    store.data("Like.byId(1)!.delete(); null")
 
-    assert [0, 0] == store.data("[true, false].map(kind => Like.byKind(kind).count())")
+    with pytest.raises(QueryError, match="kind depends on whether the index `byName` exists"):
+        store.data("Like.byId(1)!.delete(); null")
 
 
 def test_collection_with_an_index_on_names_can_be_deleted() -> None:
