@@ -113,15 +113,21 @@ def _strings(raw: bytes) -> Iterator[bytes]:
             return
 
 
-def sorting_bytes(values: Sequence[Value], character_weight: int = 1) -> int:
-    """Estimate the memory that passes through the computation of the sort key of `values`.
-
-    The collator treats each character of a string that is not ASCII as a separate part, which
-    counts `character_weight` times.
-    """
+def sorting_bytes(values: Sequence[Value]) -> int:
+    """Estimate the memory that passes through the computation of the sort key of `values`."""
     parts = nested_values(values)
-    count = len(parts)
+    return _SORTED_PART_BYTES * (len(parts) + _collated_characters(parts))
+
+
+def collation_bytes(values: Sequence[Value]) -> int:
+    """Return the part of `sorting_bytes` for the strings that are not ASCII."""
+    return _SORTED_PART_BYTES * _collated_characters(nested_values(values))
+
+
+def _collated_characters(parts: Sequence[Value]) -> int:
+    """The collator treats each character of a string that is not ASCII as a separate part."""
+    count = 0
     for part in parts:
         if type(part) is str and not part.isascii():
-            count += character_weight * min(len(part), COLLATED_CHARS_MAX)
-    return _SORTED_PART_BYTES * count
+            count += min(len(part), COLLATED_CHARS_MAX)
+    return count

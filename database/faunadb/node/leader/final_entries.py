@@ -23,14 +23,14 @@ from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.responses import error_response
 from faunadb.node.requests import Evaluated, Fql, Query
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.meter import sorting_bytes
+from faunadb.store.meter import collation_bytes
 from faunadb.store.writes.effects import Effects, ReadSet
 from faunadb.store.writes.pending import with_final_entries
 
 KEYS_MAX = 50_000  # that the unique checks of one commit visit together
 # It leaves one document about 2,000 characters that are not ASCII, or 25 ms for the slowest ones.
 # More could be a stall, after which the writes of other users would be refused.
-_STEP_CHARACTER_WEIGHT = 4
+_EXTRA_COLLATION_WEIGHT = 3
 
 _TOO_LARGE = (
     "The write was not applied. An index entry depends on `TransactionTime()`, and its document is "
@@ -60,7 +60,8 @@ class _StepReader(MeteredReader):
         self._work = work
 
     def charge_sorting(self, values: Sequence[Value]) -> None:
-        self.charge_memory(sorting_bytes(values, _STEP_CHARACTER_WEIGHT))
+        super().charge_sorting(values)
+        self.charge_memory(_EXTRA_COLLATION_WEIGHT * collation_bytes(values))
 
     def _charge(self, value: bytes) -> None:
         super()._charge(value)

@@ -14,11 +14,13 @@ from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.values import Time, Value, resolved
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.key_encoding import has_transaction_time, order_key
+from faunadb.store.meter import collation_bytes
 
-# What an encoded byte of the terms or values with the time counts, beyond those of a usual key. A
-# transaction of the largest size then has about 30 ms of such work. Sorting is the slowest.
-_TERM_WEIGHT, _FREE_TERM_BYTES = 256, 64
-_VALUE_WEIGHT, _FREE_VALUE_BYTES = 2048, 8
+# What the terms or values that contain the time count, for each encoded byte beyond those of a
+# usual key. A transaction of the largest size then has about 50 ms of such work.
+_BYTE_WEIGHT = 256
+_FREE_TERM_BYTES, _FREE_VALUE_BYTES = 64, 32
+_CHARACTER_WEIGHT = 12  # Text that is not ASCII is much slower to sort.
 
 
 class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
@@ -29,6 +31,7 @@ class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
     - `values` is the encoded array of the values that contain the time, and `descending` has their
       directions.
     - `gaps` are the sort keys before, between and after those values.
+    - `size_bytes` is what it counts against its transaction, besides its prefix and its version.
     """
 
     head: bytes
@@ -38,15 +41,7 @@ class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
     gaps: tuple[bytes, ...]
     doc_id: int
     is_copy: bool = False
-
-    @property
-    def size_bytes(self) -> int:
-        """What it counts against its transaction, in addition to its prefix and its version."""
-        return (
-            max(0, sum(map(len, self.gaps)) - keys.VALUES_PREFIX_BYTES)
-            + _TERM_WEIGHT * max(0, len(self.terms) - _FREE_TERM_BYTES)
-            + _VALUE_WEIGHT * max(0, len(self.values) - _FREE_VALUE_BYTES)
-        )
+    size_bytes: int = 0
 
     def prefix_at(self, ts: int) -> bytes:
         """Return the entry's prefix for a transaction at `ts` microseconds."""
@@ -85,8 +80,15 @@ def deferred_key(
     if has_transaction_time(terms):
         head = head[: keys.HEAD_BYTES]
         encoded_terms = encode_value(terms)
+    encoded = encode_value(timed)
+    size_bytes = (
+        max(0, sum(map(len, gaps)) - keys.VALUES_PREFIX_BYTES)
+        + _BYTE_WEIGHT * max(0, len(encoded_terms) - _FREE_TERM_BYTES)
+        + _BYTE_WEIGHT * max(0, len(encoded) - _FREE_VALUE_BYTES)
+        + _CHARACTER_WEIGHT * collation_bytes(timed)
+    )
     return DeferredKey(
-        head, encoded_terms, encode_value(timed), tuple(directions), tuple(gaps), doc_id, is_copy
+        head, encoded_terms, encoded, tuple(directions), tuple(gaps), doc_id, is_copy, size_bytes
     )
 
 

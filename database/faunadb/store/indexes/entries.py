@@ -260,6 +260,7 @@ def _combined_entries(
     check_collation(index)
     terms, values = combinations(context, index, row, doc_id)
     found: dict[bytes, Entry] = {}
+    positions: dict[tuple[bytes, bool], bytes] = {}  # Each value is sorted once for all terms.
     for term in terms:
         is_unlisted = None in term and are_all_null(term)
         if is_unlisted and index.id < INDEX_MIN:
@@ -277,7 +278,9 @@ def _combined_entries(
             has_copy = value and type(value[0]) is str and _has_copies(context, index)
             for is_copy in (False, True) if has_copy else (False,):
                 context.meter.charge_decoding(raw + encoded)
-                context.meter.charge_sorting(value or (None,))  # It also counts the entry itself.
+                position = None if is_deferred else positions.get((raw, is_copy))
+                # This also counts the entry itself.
+                context.meter.charge_sorting(value if value and position is None else (None,))
                 columns = in_code_units(value) if is_copy else value
                 deferred = None
                 if is_deferred:
@@ -287,7 +290,9 @@ def _combined_entries(
                     )
                     prefix = deferred.prefix_at(context.now_us)
                 else:
-                    position = keys.values_key(columns, index.descending) if columns else b""
+                    if position is None:
+                        position = keys.values_key(columns, index.descending) if columns else b""
+                        positions[raw, is_copy] = position
                     start = keys.copy_prefix(head) if is_copy else head
                     prefix = keys.entry_prefix(start, position, doc_id)
                 if prefix not in found:

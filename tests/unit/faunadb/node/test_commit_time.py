@@ -471,6 +471,15 @@ def test_document_that_could_stall_the_commit_is_refused(tags: str) -> None:
     assert "store `Time.now()`" in response.summary
 
 
+def test_value_is_sorted_once_for_all_tags_of_a_document() -> None:
+    terms = 'terms: [{field: "c"}, {field: "tags", mva: true}]'
+    world = World(f'indexes: {{by: {{{terms}, values: [{{field: "title"}}]}}}}', c=OPEN)
+    fields = "tags: Array.sequence(0, 50), title: 'caf\u00e9'.padEnd(250, 'x')"
+
+    assert 200 == world.write(f"E.create({{{fields}, {OPENING}}}).id", "worker").http_status
+    assert 1 == world.check()
+
+
 def start_large_write(world: World) -> list[Any]:
     """Return the future outcome of a write whose commit has computed only its first entries."""
     text = f"Set.sequence(0, {3 * tip.STEP_DOCUMENTS_MAX}).forEach(_ => E.create({{{OPENING}}}))"

@@ -77,3 +77,13 @@ def test_remaining_work_counts_against_the_size_of_the_transaction(
     store.data(f"{write}(n => e.update({{ x: x, n: n }}))")  # Only the last version counts.
     with pytest.raises(QueryError, match="Transaction exceeded limit"):
         store.data(f"{write}(_ => E.create({{ x: x }}))")
+
+
+@pytest.mark.parametrize("value", [TRANSACTION_TIME, {"by": "alice", "at": TRANSACTION_TIME}])
+def test_usual_key_counts_nothing_more(value: Any) -> None:
+    terms: list[Any] = ["tenant", 5]
+    head = keys.terms_prefix(3, 5000, terms)
+
+    key = deferred.deferred_key(head, terms, [value, "Caf\u00e9"], [True, False], 9, is_copy=False)
+
+    assert 0 == key.size_bytes
