@@ -98,6 +98,11 @@ def check_part(part: Part, block: memoryview, location: str) -> None:
 def read_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pair]]:
     """Yield a part's key-value pairs in batches. Raises `Corrupt` on any mismatch."""
     check_part(part, block, location)
+    yield from unpack_part(part, block, location)
+
+
+def unpack_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pair]]:
+    """Like `read_part`, for a block that has passed `check_part`."""
     rest = b""
     count = 0
     unpacked = 0

@@ -27,7 +27,7 @@ from faunadb.backup.manifest import (
     backup_folder,
     decode_manifest,
 )
-from faunadb.backup.parts import Pair, check_part, read_part
+from faunadb.backup.parts import Pair, check_part, unpack_part
 from faunadb.backup.progress import Progress
 from faunadb.backup.stores.checked_reads import get_checked
 from faunadb.backup.stores.encryption import Refused
@@ -110,7 +110,7 @@ def read_back(
     for part in manifest.parts:
         block = _fetch(objects, folder, part)
         if on_documents is not None:
-            for pairs in read_part(part, block, folder):
+            for pairs in unpack_part(part, block, folder):
                 on_documents(pairs)
                 if pairs[-1][0] >= _DOCUMENTS_END:
                     on_documents = None
@@ -132,7 +132,7 @@ def base_pairs(
 def part_pairs(objects: ObjectStore, manifest: Manifest, part: Part) -> Iterator[list[Pair]]:
     """Like `base_pairs` for one part. Its SHA-256 is checked before the first batch."""
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
-    return read_part(part, _fetch(objects, folder, part), folder)
+    return unpack_part(part, _fetch(objects, folder, part), folder)
 
 
 def missing_part(objects: ObjectStore, manifest: Manifest) -> Part | None:
