@@ -151,11 +151,12 @@ class Verification:
         self._progress.stage("verify_all_objects")
         sizes = dict(self._objects.list(f"{self._cluster_id}/{LOG}"))
         listing = parse_listing(sizes)
-        for segment in reversed(listing.segments):
+        # A refused segment needs a record too, or it can count in place of one that it overlaps.
+        for segment in sorted((*listing.segments, *listing.refused_segments), reverse=True):
             if segment.key not in listing.damaged:
                 with self._skipping_unreadable():
                     self._has_damaged_segment([segment])
-                self._progress.advance(sizes[segment.key])
+                self._progress.advance(sizes.get(segment.key, 0))
         timelines = read_catalog(self._objects, self._cluster_id).timelines
         for backup in reversed([each for timeline in timelines for each in timeline.backups]):
             with self._skipping_unreadable():

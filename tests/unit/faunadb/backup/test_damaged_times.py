@@ -40,6 +40,7 @@ from support.k8s.fake_archiver import ArchivedCluster
 from support.recoverability.fakes import MemoryObjectStore
 from support.store import LogEntry
 
+OVERLAPPING_DAMAGE = 16020261  # a seed that damages two encrypted segments with the same entry
 WRITES = 8  # one in each minute from 1 on
 TIMES = [minute(number) for number in range(1, WRITES + 1)]
 IDENTITY = (f"--cluster-id={'ab' * 16}", "--incarnation=1", "--member-id=1", "--name=m1")
@@ -146,7 +147,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("is_writable", [True, False])
-@pytest.mark.parametrize("seed", seeds(2, 15, 100))
+@pytest.mark.parametrize("seed", [*seeds(2, 15, 100), OVERLAPPING_DAMAGE])
 def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, is_writable: bool
 ) -> None:
