@@ -289,6 +289,7 @@ def _blocks_in_id_order(
     documents: RowBlock | None = None  # The next block of the scan.
     scanned_count = 0
     last = -1 if after is None else after
+    rt.has_read_ahead |= with_scan and rt.may_read_ahead  # The plans read on while the scan waits.
     while True:
         blocks, found = min(reads, key=lambda read: len(read[1]))
         turns = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN

@@ -4,6 +4,7 @@ import json
 import random
 from collections.abc import Callable
 from functools import partial
+from itertools import product
 from typing import Any
 
 import pytest
@@ -140,6 +141,20 @@ def test_query_that_meets_its_budget_without_a_surplus_succeeds(
         assert evaluate(store, text, who)[0].data == response.data, (who, text)
 
     assert wasteful
+
+
+@pytest.mark.parametrize("source", SOURCES)
+def test_search_that_ends_early_meets_its_budget_without_a_surplus(
+    store: EngineStore, source: str
+) -> None:
+    """A race of plans can read index entries ahead before any filter has a surplus."""
+    for test, who in product(FILTERS, ("server", "@doc/U/5")):
+        text = f"{source}{test}.first()?.id".replace("<trap>", "true")
+        needed = steps_of(store, may_write(text), who) * 5 // 4
+
+        response, _ = evaluate(store, text, who, Budget(needed, deep=True))
+
+        assert 200 == response.http_status, (who, text)
 
 
 def test_second_evaluation_conceals_the_cost_of_admin_data_in_the_first(store: EngineStore) -> None:
