@@ -90,13 +90,21 @@ class Disk:
             self.entries = [entry for entry in self.entries if entry.index < start]
         if write.entries and self.entries:
             distance = write.entries[0].index - self.entries[-1].index
-            if distance > 1:  # a snapshot covers the gap
+            if distance > 1 or self._is_replaced_by_snapshot():
                 assert self.snapshot is not None
                 assert self.snapshot.id.index == write.entries[0].index - 1
                 self.entries = []
             else:
                 assert distance == 1, "write overlaps the existing log"
         self.entries.extend(write.entries)
+
+    def _is_replaced_by_snapshot(self) -> bool:
+        """Return whether the log ends at the snapshot's index, but with another entry.
+
+        A real member discards such a log with a `LogRestart` record.
+        """
+        last, snapshot = self.entries[-1].id, self.snapshot
+        return snapshot is not None and last.index == snapshot.id.index and last != snapshot.id
 
     def holds(self, index: int) -> bool:
         """Return whether all entries up to `index` are durable."""

@@ -36,6 +36,7 @@ def test_same_seed_reproduces_run() -> None:
     [
         68,  # the only member with the newest entries had removed itself
         164,  # the same, in a joint configuration
+        16020234,  # a snapshot replaced a conflicting log, and a restart followed later entries
     ],
 )
 def test_regression_seeds(seed: int) -> None:
