@@ -40,6 +40,7 @@ from support.fql.batch_data import (
 )
 from support.fql.batch_modes import (
     assert_same_as_plain,
+    begin_batches_at,
     counted_calls,
     may_write,
     plain_evaluator,
@@ -144,7 +145,8 @@ def test_skip_scans_in_batches_match_the_plain_evaluator(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(1, 2))
-def test_generated_queries_run_in_batches(seed: int) -> None:
+def test_generated_queries_run_in_batches(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    begin_batches_at(monkeypatch, 3)  # Most sets here are too small for the product's thresholds.
     rng = random.Random(seed)
     store, times = random_store(rng)
     batches, plain = Counter[str](), Counter[str]()

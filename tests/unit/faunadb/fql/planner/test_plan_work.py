@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from faunadb.fql import evaluate
-from faunadb.fql.planner import constraints, planner, reading
+from faunadb.fql.planner import constraints, planner, reading, skipping
 from faunadb.fql.planner.prepared.binding import Statements
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.state import Planner
@@ -370,9 +370,9 @@ class Skewed:
         shapes += ["terms [.a, .b]", "terms [.c]; values [.y]", "terms [.own]; values [.x]"]
         shapes += ["terms [.own, .d]", "terms [.b]; values [desc(.y), .x]"]
         self.names = [f"i{number}" for number in range(6)]
-        indexes = [
-            f"index {n} {{ {s} }}" for n, s in zip(self.names, rng.sample(shapes, 6), strict=True)
-        ]
+        shapes = rng.sample(shapes, 6)
+        self.first_fields = [re.findall(r"\.\w+", shape)[0] for shape in shapes]
+        indexes = [f"index {n} {{ {s} }}" for n, s in zip(self.names, shapes, strict=True)]
         predicate = rng.choice(["d => d.own == Query.identity()!.n", "d => d.own == 0"])
         self.store = store_with(
             f"collection U {{}}\ncollection C {{ {'; '.join(indexes)} }}\n"
@@ -395,7 +395,11 @@ class Skewed:
         return text + ".map(.z)" + rng.choice([".toArray()", ".first()", ".take(5).toArray()"])
 
     def single_plans(self, text: str, who: str) -> Iterator[Work]:
-        """Yield the work of the query with each index alone, and with none."""
+        """Yield the work of the query with each index alone, and with none.
+
+        A skip scan is among the plans of a query only if no index serves one of its conditions.
+        """
+        is_served = any(f"d{field} " in text for field in self.first_fields)
         every = planner._Selection._indexes
         for name in (*self.names, ""):
 
@@ -405,6 +409,7 @@ class Skewed:
             with (
                 patch.object(planner._Selection, "_indexes", only),
                 patch.object(Statements, "bind", lambda *_: None),
+                patch.object(skipping, "TERMS_MAX", 0 if is_served else skipping.TERMS_MAX),
             ):
                 yield measure(self.store, text, who, hints=False)
 
