@@ -53,18 +53,19 @@ PATIENTS = f"Patient.all().take({ROWS})"  # Each has 6 visits.
 REGULARS = "Patient.all({ from: 200 }).take(6)"  # Each has 80 visits.
 MAY_WRITE = "if (false) Clinic.create({})\n"
 RATIO_MAX = 2.0
-EARLY_END_RATIO_MAX = 1.5  # Of a form that can end early, to one that reads everything.
+EARLY_END_RATIO_MAX = 1.5  # Of a form that can end early, to one that reads all of the same set.
 
 
 class Form(NamedTuple):
     """A query. `is_whole` means that it reads all of a set, although a part decides the result.
 
-    With `is_later_page`, the work is that of the cursor which `text` returns.
+    With `is_later_page`, the work is that of the cursor which `text` returns. `source` is the set.
     """
 
     text: str
     is_whole: bool = False
     is_later_page: bool = False
+    source: str = ""
 
 
 # The forms that may cost more, with their callers. Each key begins a row of the manual's table.
@@ -102,7 +103,7 @@ def forms_of(early: list[str], whole: list[str], source: str, test: str, row: st
     """Fill in the templates. `test` is a condition on `v`, and `row` has `#` for the result."""
     parts = {"S": source, "P": f"v => {test}", "N": f"v => !({test})"}
     return [
-        Form(row.replace("#", template.format(**parts)), template in whole)
+        Form(row.replace("#", template.format(**parts)), template in whole, source=source)
         for template in early + whole
     ]
 
@@ -249,7 +250,11 @@ def expensive_forms(clinic: Clinic, forms: list[Form]) -> Iterator[str]:
     for calls, form, who in costs:
         for least, other, caller in costs:
             ratio_max = RATIO_MAX
-            if other.is_whole and not form.is_whole and caller == who:
+            if (
+                other.is_whole
+                and not form.is_whole
+                and (caller, other.source) == (who, form.source)
+            ):
                 ratio_max = EARLY_END_RATIO_MAX
             if other.is_whole >= form.is_whole and calls > ratio_max * least:
                 yield f"{calls / least:.1f} times: {who}: {form.text}, not {caller}: {other.text}"
