@@ -5,16 +5,19 @@ from itertools import count
 
 import pytest
 
-from faunadb.node.overload.pauses import PAUSED_BYTES_MAX
+from faunadb.node.overload.pauses import PAUSED_BYTES_MAX, UNRELEASED_BYTES_MAX
 from faunadb.server.process.memory import LIMIT_BYTES_MIN, MIB, anonymous_bytes
 from support.process.cluster import MemberProcess, cluster
 from support.process.markers import needs_root
 from support.process.memory_limit import memory_limit
 
 pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
-EVALUATION_BYTES_MAX = 32 * MIB  # of the one query that does not count as paused
+EVALUATION_BYTES_MAX = 16 * MIB
+# The limit leaves out the running query, and the first turn of the query that paused first.
+GROWTH_BYTES_MAX = PAUSED_BYTES_MAX + UNRELEASED_BYTES_MAX + 2 * EVALUATION_BYTES_MAX
 DATABASES = 8
 CLIENTS = 96
+ROUNDS = 24
 PAUSES = "faunadb_evaluation_pauses_total"
 SPIN = "Set.sequence(0, 10000000).forEach(n => n)"
 # Python keeps small objects in its own arenas, and takes large ones from the C library.
@@ -32,6 +35,17 @@ def public_key(member: MemberProcess, name: str) -> str:
     admin = {"authorization": f"Bearer {secret}"}
     assert member.query("Role.create({name: 'visitor'}).name", headers=admin).data
     return str(member.query("Key.create({role: 'visitor'}).secret", headers=admin).data)
+
+
+def fill_caches(member: MemberProcess, secrets: list[str], value: str) -> None:
+    """Send queries of new shapes, whose programs and statistics the member keeps.
+
+    An attack adds up to 8 MiB of those, depending on how many of its queries are refused.
+    """
+    for number in range(CLIENTS * ROUNDS):
+        headers = {"authorization": f"Bearer {secrets[number % DATABASES]}"}
+        text = f"let f = () => {value}\nlet w{number} = () => {SPIN}\n0"
+        assert 200 == member.query(text, 60, headers).status
 
 
 def peak_bytes(member: MemberProcess, secrets: list[str], value: str, rounds: int) -> int:
@@ -65,9 +79,10 @@ def test_paused_queries_keep_their_memory_limit(kind: str) -> None:
     with memory_limit(LIMIT_BYTES_MIN) as limit, cluster(1, programs={1: limit.program}) as members:
         member = members.leader()
         secrets = [public_key(member, f"shop{n}") for n in range(DATABASES)]
+        fill_caches(member, secrets, VALUES[kind])
         control = peak_bytes(member, secrets, "[]", rounds=1)
-        peak = peak_bytes(member, secrets, VALUES[kind], rounds=24)
+        peak = peak_bytes(member, secrets, VALUES[kind], rounds=ROUNDS)
         print(kind, control // MIB, peak // MIB)
 
         assert 0 == limit.counter("oom_kill")
-        assert peak - control <= PAUSED_BYTES_MAX + EVALUATION_BYTES_MAX
+        assert peak - control <= GROWTH_BYTES_MAX
