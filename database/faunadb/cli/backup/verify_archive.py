@@ -116,7 +116,8 @@ class Verification:
             listed = {each.manifest.backup_id for each in backups}
             listed |= {each.backup_id for each in catalog.unusable if not each.is_incomplete}
             if start.backup_id not in listed:
-                raise StoreFailed(f"the store does not list backup {start.backup_id}; try again")
+                advice = "try again, or recover it with faunadb backup keep if it has expired"
+                raise StoreFailed(f"the store does not list backup {start.backup_id}; {advice}")
             with suppress(_Restart):
                 self._check_timeline(backups)
                 problems = self._problems(catalog, backups, start)
