@@ -14,7 +14,13 @@ from faunadb.fql.executor.search import SearchSet, search_call
 from faunadb.fql.executor.sets import AllSet, IndexSet
 from faunadb.fql.runtime.authorization import may_list
 from faunadb.fql.runtime.documents import collection_name, read
-from faunadb.fql.runtime.errors import invalid_argument, permission_denied, query_error, wrong_arity
+from faunadb.fql.runtime.errors import (
+    NotIndexable,
+    invalid_argument,
+    permission_denied,
+    query_error,
+    wrong_arity,
+)
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import PAGE_SIZE, READ, Doc, Runtime
 from faunadb.fql.runtime.storable import to_stored
@@ -98,13 +104,18 @@ class IndexMethod:
 
 
 def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
-    """Return a collection's index as a callable, or None if it has no index of that name."""
+    """Return a collection's index as a callable, or None if it has no index of that name.
+
+    Raises `NotIndexable` if it has one and an index entry is being computed.
+    """
     method: IndexMethod | None = rt.schema.bindings.get((coll_id, name))
     if method is None:
         coll = rt.schema.collections.get(coll_id)
         if coll is None or (index := coll.index(name)) is None:
             return None
         method = rt.schema.bindings[coll_id, name] = IndexMethod(coll, index)
+    if rt.computing:
+        raise NotIndexable(f"depends on whether the index `{name}` exists. Do not use that index.")
     return method
 
 

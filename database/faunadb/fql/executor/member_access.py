@@ -17,7 +17,6 @@ from faunadb.fql.runtime.comparison import COMPARED_CHARS_PER_STEP
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import MODULES, document_field, exists, read_existing
 from faunadb.fql.runtime.errors import (
-    NotIndexable,
     null_access,
     out_of_bounds,
     query_error,
@@ -128,8 +127,6 @@ def get_member(rt: Runtime, this: Any, name: str) -> Any:
         found = fql_member(name)
         return None if found is UNBOUND else found
     index = index_method(rt, this.id, name) if kind is Collection else None
-    if index is not None and rt.computing:
-        raise NotIndexable(f"depends on whether the index `{name}` exists. Remove that test.")
     return None if index is None else BoundMethod(this, index, rt.context)
 
 

@@ -186,9 +186,10 @@ def test_variable_of_an_indexed_field_reserves_no_name(body: str) -> None:
     store.data('Function.byName("sum")!.delete(); null')
 
 
-def test_write_fails_if_an_entry_depends_on_another_index() -> None:
+@pytest.mark.parametrize("use", [".byName", "?.byName", '.byName("x")', '.byName?.("x")'])
+def test_write_fails_if_an_entry_depends_on_another_index(use: str) -> None:
     store = RealStore()
-    store.schema("update", NAMED.format(body="d.target.coll.byName == null"))
+    store.schema("update", NAMED.format(body=f"d.target.coll{use} == null"))
     store.data('Like.create({ id: 1, target: User("1") }).id')
     store.data('User.definition.update({ indexes: { byName: { terms: [{ field: "n" }] } } }); null')
 
