@@ -57,7 +57,7 @@ def test_alerts_and_dashboard_describe_the_right_cluster(
         backup_store(kubernetes, shop.namespace, tmp_path / "s3") as store,
         prometheus(release, kubernetes.kubeconfig, tmp_path / "server", speedup=SPEEDUP) as server,
     ):
-        backup = {**STORE_REF, "archive": {"enabled": True}}
+        backup = {**STORE_REF, "archive": {"enabled": True}, "recoveryTimeTarget": "15m"}
         shop.create(deploy.manifest(kubernetes, replicas=1, backup=backup))
         bank.create(deploy.manifest(kubernetes, replicas=1, updateStrategy=FAST_UPDATES))
         run_routine_operations(BackupEnv(shop, store), bank)
