@@ -132,6 +132,8 @@ def test_everything_works_and_nothing_else_is_admitted(denying: BackupEnv, tmp_p
     kubernetes.kubectl("apply", "-n", namespace, "-f", f"{REPOSITORY}/examples/database.yaml")
     database.await_ready()
     status = env.await_condition("Recoverable", "Archiving")
+    [base] = kubernetes.api.items(env.path("faunabackups"))
+    assert 1 == base["status"]["attempts"], "a new pod must wait until kube-router admits it"
     env.await_database()
 
     source = {"clusterName": f"{namespace}/orders", **STORE_REF}

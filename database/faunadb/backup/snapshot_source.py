@@ -45,6 +45,8 @@ IDLE_TIMEOUT_S = 60.0  # without data
 ATTEMPTS_MAX = 5  # consecutive attempts without progress, per member
 RETRY_S = 1.0
 OUTAGE_S_MAX = RESUMABLE_S  # without a block from any member; the members keep the log that long
+# A network plugin refuses the connections of a new pod until it has applied the NetworkPolicies.
+FIRST_RESPONSE_S_MAX = 15.0
 
 
 class NoMemberAvailable(OSError):
@@ -137,8 +139,9 @@ class MemberSnapshotSource:
             with closing(_Download(client, folder, progress, self.idle_timeout_s)) as download:
                 if rejection is not None:
                     await download.take_over(rejection)
+                deadline_s = time.monotonic() + FIRST_RESPONSE_S_MAX
                 while True:
-                    candidates, failures = await self._survey(client)
+                    candidates, failures = await self._survey(client, progress, deadline_s)
                     for candidate in candidates:
                         if candidate.address in download.damaged:
                             continue
@@ -155,13 +158,24 @@ class MemberSnapshotSource:
                         raise NoMemberAvailable(reasons)
                     await asyncio.sleep(RETRY_S)
 
-    async def _survey(self, client: AdminClient) -> tuple[list[Candidate], list[str]]:
-        """Return the members that can provide a snapshot, best first, and why the others cannot."""
-        reports = await client.survey(map(admin_address, self.members), timeout_s=SURVEY_TIMEOUT_S)
-        found = [
-            Candidate(each.address, each.report) for each in reports if each.report is not None
-        ]
-        failures = [f"{each.address}: {each.error}" for each in reports if each.report is None]
+    async def _survey(
+        self, client: AdminClient, progress: Progress, deadline_s: float
+    ) -> tuple[list[Candidate], list[str]]:
+        """Return the members that can provide a snapshot, best first, and why the others cannot.
+
+        If no member responds, they are asked again until the monotonic time `deadline_s`.
+        """
+        addresses = list(map(admin_address, self.members))
+        while True:
+            reports = await client.survey(addresses, timeout_s=SURVEY_TIMEOUT_S)
+            found = [
+                Candidate(each.address, each.report) for each in reports if each.report is not None
+            ]
+            failures = [f"{each.address}: {each.error}" for each in reports if each.report is None]
+            if found or time.monotonic() >= deadline_s:
+                break
+            progress.note("snapshot_retry", level="warning", error="; ".join(failures))
+            await asyncio.sleep(RETRY_S)
         if not found:
             failures.append(UNREACHABLE_HINT)
         candidates = rank_candidates(found, self.cluster_id, self.prefer)

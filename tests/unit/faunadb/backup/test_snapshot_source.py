@@ -5,6 +5,7 @@ import datetime as dt
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, closing
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -38,6 +39,7 @@ from faunadb.disk.stream.outgoing import Purpose, Transfer
 from faunadb.disk.stream.outrun import CopyOutrun
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.errors import Corrupt
+from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import AdminError, ClusterReport, DiskReport
 from faunadb.node.overload.pacer import Pacer
@@ -47,6 +49,7 @@ from support.disk.history import History, in_memory
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 HANG_S = 30.0
+CLOSED_PORT = "127.0.0.1:1"
 
 
 @pytest.fixture
@@ -242,6 +245,35 @@ async def test_download_fails_if_no_member_returns(
             await source.fetch(tmp_path, progress)
 
 
+@pytest.mark.parametrize("refusals", [1, 5])
+async def test_download_waits_until_the_network_admits_it(
+    tls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, refusals: int
+) -> None:
+    events: list[str] = []
+    survey, calls = AdminClient.survey, count()
+
+    async def refused_at_first(client: AdminClient, addresses: Any, **options: Any) -> Any:
+        is_refused = next(calls) < refusals
+        return await survey(client, [CLOSED_PORT] if is_refused else addresses, **options)
+
+    monkeypatch.setattr(AdminClient, "survey", refused_at_first)
+    member = FakeMember(report(2))
+    async with serving(tls, member) as source:
+        fetched = await source.fetch(tmp_path, Progress(lambda event, **_: events.append(event)))
+
+    assert member.history.pairs[fetched.index] == downloaded(tmp_path)
+    assert refusals == events.count("snapshot_retry")
+
+
+async def test_download_fails_if_no_member_ever_responds(
+    tls: Path, tmp_path: Path, progress: Progress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot_source, "FIRST_RESPONSE_S_MAX", 0.1)
+    source = MemberSnapshotSource((CLOSED_PORT,), tls / "backup", CLUSTER, "any")
+    with pytest.raises(NoMemberAvailable, match=f"^{CLOSED_PORT}: .*NetworkPolicies"):
+        await source.fetch(tmp_path, progress)
+
+
 async def test_download_fails_at_once_if_the_scratch_volume_is_too_small(
     tls: Path, tmp_path: Path, progress: Progress, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -391,11 +423,11 @@ async def test_error_lists_why_each_member_is_unusable(
         foreign = msgspec.structs.replace(report(1), cluster_id="0" * 32)
         async with serving(tls, FakeMember(foreign)) as other:
             both = MemberSnapshotSource(
-                (*source.members, *other.members, "127.0.0.1:1"), tls / "backup", CLUSTER, "any"
+                (*source.members, *other.members, CLOSED_PORT), tls / "backup", CLUSTER, "any"
             )
             with pytest.raises(NoMemberAvailable) as caught:
                 await both.fetch(tmp_path, progress)
-    for fragment in ("waiting of cluster", f"member of cluster {'0' * 32}", "127.0.0.1:1"):
+    for fragment in ("waiting of cluster", f"member of cluster {'0' * 32}", CLOSED_PORT):
         assert fragment in str(caught.value)
 
 
