@@ -1,10 +1,13 @@
-"""The recovery time target under a steady write load, with a real S3 server."""
+"""The recovery time target under a steady write load, with a real S3 server.
+
+The data grows with every write, because even an overwritten document stays for longer than the
+test lasts. No backup can shorten that part of a restore, so the test raises the target with it.
+"""
 
 import base64
 import os
 import threading
-from concurrent.futures import ThreadPoolExecutor
-from itertools import groupby
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -21,8 +24,7 @@ from support.e2e.terminal import Terminal
 # Other tests would change the measured speed, from which the test derives its target.
 pytestmark = [pytest.mark.e2e, pytest.mark.extended, pytest.mark.alone]
 
-# Between the time directly after a backup and the target. The growing data uses up most of it.
-ROOM_S = 45
+ROOM_S = 30  # between the time directly after a backup and the target
 TEXT_BYTES = 100_000
 FIRST_DOCUMENTS = 1000  # The restore of fewer would not measure the speed of this machine.
 PAUSE_S = 0.05  # between two writes
@@ -55,6 +57,25 @@ def write_steadily(env: BackupEnv, stopped: threading.Event) -> None:
             write(client)
 
 
+def last_recovery_time_before(env: BackupEnv, backup: str, writer: Future[None]) -> Json:
+    """Keep `ROOM_S` for the replay until `backup` has completed. Return the last earlier status."""
+    earlier: list[Json] = []
+
+    def has_completed() -> bool:
+        assert not writer.done(), writer.exception()
+        current = recovery_time(env)
+        if current["measuredBy"] == backup:
+            return True
+        earlier.append(current)
+        target = f"{int(seconds(current['afterBackup'])) + ROOM_S}s"
+        if current["target"] != target:
+            set_target(env, target)
+        return False
+
+    wait_for(f"FaunaBackup {backup}", has_completed, seconds_max=TIMEOUT_S, every=1)
+    return earlier[-1]
+
+
 def test_target_holds_across_automatic_backups(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
@@ -69,31 +90,17 @@ def test_target_holds_across_automatic_backups(
         env.await_condition("BackupHealthy", "RecoveryTimeUnreachable")
         assert {"orders-auto-1": "Completed"} == automatic_backups(env), "it has measured a restore"
 
-        target_s = int(seconds(recovery_time(env)["afterBackup"])) + ROOM_S
-        set_target(env, f"{target_s}s")
-        estimates_s: list[float] = []
         stopped = threading.Event()
-
-        def has_three_more() -> bool:
-            assert not writer.done(), writer.exception()
-            estimates_s.append(seconds(recovery_time(env)["estimate"]))
-            return automatic_backups(env).get("orders-auto-4") == "Completed"
-
         with ThreadPoolExecutor(1) as pool:
             writer = pool.submit(write_steadily, env, stopped)
             try:
-                wait_for(
-                    "three more automatic backups",
-                    has_three_more,
-                    seconds_max=TIMEOUT_S,
-                    every=1,
-                    progress=lambda: tuple(automatic_backups(env)),
-                )
+                for name in ("orders-auto-2", "orders-auto-3", "orders-auto-4"):
+                    peak = last_recovery_time_before(env, name, writer)
+                    print(f"before {name}: {peak}")
+                    assert seconds(peak["estimate"]) <= seconds(peak["target"])
             finally:
                 stopped.set()
 
-        print(f"target {target_s} s, estimates {[each for each, _ in groupby(estimates_s)]}")
-        assert max(estimates_s) <= target_s
         for name in ("orders-auto-1", "orders-auto-2"):
             env.await_gone(name)
         assert {"orders-auto-3", "orders-auto-4"} <= automatic_backups(env).keys()
