@@ -20,7 +20,7 @@ TITLES = {  # in the order of a run; a switchover ends the first site's time as 
 FRONT_PAGE = {name: title for name, title in TITLES.items() if name not in ("restart", "move")}
 COLUMNS = {  # the heading and the format of each figure
     "duration_s": ("Duration", "{:.0f} s"),
-    "pause_s": ("Longest pause of writes", "{:.1f} s"),
+    "pause_s": ("Longest pause of writes", "{:.2f} s"),
     "failed_writes": ("Failed writes, our client", "{:,}"),
     "driver_failed_writes": ("Failed writes, Fauna's driver", "{:,}"),
 }

@@ -5,9 +5,9 @@
 It uses the generator of `faunadb workload`, with a report and a read by ID. The read has a lighter
 client, because the workload's cannot exceed the cluster's capacity for it. For each query and CPU
 limit, it measures the capacity in a closed loop, and then offers multiples of it without a pause.
-Small reads with the same secret run beside that load. A burst of reports, with three tries for each
-call, shows the time to recover. The run takes about five minutes, and the CPU limit needs root.
-`--publish` writes the table and the curves to the performance page.
+Another process sends small reads with the same secret beside that load. A burst of reports, with
+three tries for each call, shows the time to recover. The run takes about five minutes, and the CPU
+limit needs root. `--publish` writes the table and the curves to the performance page.
 
 Note: the generator is one process that shares the CPUs with the members. It cannot offer every
 rate, so the results state the rate that was sent.
@@ -19,12 +19,14 @@ import contextlib
 import io
 import itertools
 import json
+import multiprocessing
 import re
 import resource
 import statistics
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import Any, NamedTuple, cast
 from urllib.parse import urlsplit
@@ -53,6 +55,7 @@ RESULTS, CHART = ROOT / "bench/results/overload.json", PAGE.with_name("overload.
 IN_FLIGHT_MAX, PIPELINES = 30_000, 192
 Series = dict[str, Any]
 Send = Callable[[], Awaitable[str]]  # returns an error code, or "" for a success
+Bystander = Callable[[float], Awaitable[list["Call"]]]  # sends small reads for that many seconds
 
 
 class Call(NamedTuple):
@@ -122,6 +125,14 @@ async def pipelined_reads(endpoints: Sequence[str]) -> AsyncIterator[Send]:
             task.cancel()
 
 
+@contextlib.asynccontextmanager
+async def client_without_retries(endpoints: Sequence[str]) -> AsyncIterator[Client]:
+    async with open_client(Connection(endpoints[0], SECRET), SECRET) as client:
+        client.endpoints += endpoints[1:]
+        client.policy = RetryPolicy(1, TIMEOUT_S)
+        yield client
+
+
 async def error_of(client: Client, text: str) -> str:
     try:
         await client.query(text, {}, None)
@@ -154,25 +165,38 @@ async def offer(
     return calls
 
 
+def small_reads(endpoints: Sequence[str], seconds: float) -> list[Call]:
+    """Send `READ` at `BYSTANDER_RATE`. This function needs a process of its own.
+
+    In the event loop of a saturated generator, the reads would measure the delay of that loop.
+    """
+
+    async def send() -> list[Call]:
+        async with client_without_retries(endpoints) as client:
+            return await offer(partial(error_of, client, READ), BYSTANDER_RATE, seconds)
+
+    with contextlib.redirect_stdout(io.StringIO()):  # the generator's progress
+        return uvloop.run(send())
+
+
 def successes_per_s(calls: Sequence[Call], start_s: float, seconds: float) -> float:
     return (
         sum(not c.error and 0 <= c.sent_s + c.took_s - start_s < seconds for c in calls) / seconds
     )
 
 
-async def curve(send: Send, read: Send, query: str, seconds: float) -> Series:
+async def curve(send: Send, bystander: Bystander, query: str, seconds: float) -> Series:
     """Measure a query's capacity, and the second half of each step of the offered load."""
     (clients, factors), half_s = QUERIES[query], seconds / 2
-    await offer(send, None, seconds, clients)  # starts the workers
+    # This starts the members' workers, and the processes for the small reads of two steps.
+    await asyncio.gather(offer(send, None, seconds, clients), bystander(1), bystander(1))
     began_s = time.monotonic()
-    calls, _ = await asyncio.gather(
-        offer(send, None, half_s, clients), offer(read, BYSTANDER_RATE, half_s)
-    )
+    calls, _ = await asyncio.gather(offer(send, None, half_s, clients), bystander(half_s))
     capacity, steps = successes_per_s(calls, began_s, half_s), []
     for factor in factors:
         middle_s = time.monotonic() + half_s
         load = asyncio.create_task(offer(send, factor * capacity, seconds))
-        small = asyncio.create_task(offer(read, BYSTANDER_RATE, seconds))
+        small = asyncio.ensure_future(bystander(seconds))
         steps.append((factor, middle_s, load, small))
         await asyncio.sleep(seconds)
     calls = [call for _, _, load, _ in steps for call in await load]
@@ -214,19 +238,21 @@ async def recovery_s(send: Send, capacity: float, seconds: float) -> int | None:
 
 
 async def measure(members: Cluster, query: str, seconds: float) -> Series:
-    first, *others = (member.address.endpoint for member in members.alive)
+    endpoints = [member.address.endpoint for member in members.alive]
     term = members.leader().status()["term"]
-    async with open_client(Connection(first, SECRET), SECRET) as client:
-        client.endpoints += others
-        client.policy = RetryPolicy(1, TIMEOUT_S)
-        report, read = (partial(error_of, client, text) for text in (REPORT, READ))
+    # The last small reads of one step may still be waiting when the next step begins.
+    with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as pool:
+        loop = asyncio.get_running_loop()
+        bystander = partial(loop.run_in_executor, pool, small_reads, endpoints)
         if query == "Report":
-            series = await curve(report, read, query, seconds)
-            impatient = partial(with_three_tries, report)
-            series["recovery_s"] = await recovery_s(impatient, series["capacity"], seconds)
+            async with client_without_retries(endpoints) as client:
+                report = partial(error_of, client, REPORT)
+                series = await curve(report, bystander, query, seconds)
+                impatient = partial(with_three_tries, report)
+                series["recovery_s"] = await recovery_s(impatient, series["capacity"], seconds)
         else:
-            async with pipelined_reads(client.endpoints) as send:
-                series = await curve(send, read, query, seconds)
+            async with pipelined_reads(endpoints) as send:
+                series = await curve(send, bystander, query, seconds)
     return series | {"elections": members.leader().status()["term"] - term}
 
 

@@ -99,7 +99,7 @@ def test_generator_refuses_operations_of_a_mixed_or_disturbed_run(
     figures = {"duration_s": 8.2, "pause_s": 0.44, "failed_writes": 0, "driver_failed_writes": 3}
     measured = {name: conditions | figures | {"other_cores": 0} for name in operations.TITLES}
     assert [] == list(operations.objections(measured))
-    assert "| Kill the leader | 8 s | 0.4 s | 0 | 3 |" in operations.section(measured)
+    assert "| Kill the leader | 8 s | 0.44 s | 0 | 3 |" in operations.section(measured)
     change(measured)
     for name, part in measured.items():
         report.results.save(operations.RESULTS, name, part)
