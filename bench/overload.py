@@ -242,8 +242,10 @@ async def measure(members: Cluster, query: str, seconds: float) -> Series:
     term = members.leader().status()["term"]
     # The last small reads of one step may still be waiting when the next step begins.
     with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as pool:
-        loop = asyncio.get_running_loop()
-        bystander = partial(loop.run_in_executor, pool, small_reads, endpoints)
+
+        def bystander(duration_s: float) -> Awaitable[list[Call]]:
+            return asyncio.wrap_future(pool.submit(small_reads, endpoints, duration_s))
+
         if query == "Report":
             async with client_without_retries(endpoints) as client:
                 report = partial(error_of, client, REPORT)
