@@ -433,10 +433,10 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
         return found
 
     @cached_property
-    def has_building_index(self) -> bool:
-        """Whether an index of the active schema is being built."""
+    def has_unusable_index(self) -> bool:
+        """Whether an index of the active schema is being built or has failed."""
         indexes = (index for coll in self.collections.values() for index in coll.indexes)
-        return any(index.status is IndexStatus.BUILDING for index in indexes)
+        return any(index.status is not IndexStatus.COMPLETE for index in indexes)
 
     @cached_property
     def bindings(self) -> dict[Any, Any]:

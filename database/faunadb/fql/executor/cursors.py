@@ -10,15 +10,14 @@ body that AES-SIV (RFC 5297) encrypts and authenticates:
 The last two are omitted if they are false or empty. The set is stored as its tree (see `sets.py`).
 Its functions are stored as source text with their captured values, which the client may not be
 allowed to see. `cursor_authors` decides with which privileges they run. A token that fails
-verification raises `invalid_cursor`. So does a token whose index was replaced, or that names a
-field which a schema change has taken away.
+verification raises `invalid_cursor`. So does a token whose index was replaced, or that may
+read a field which a schema change has taken away (`cursor_fields`).
 
 Invariants: the body is never decoded before it has been authenticated.
 """
 
 import base64
 import binascii
-from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -26,10 +25,18 @@ from typing import Any, NamedTuple
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from faunadb.cache import code_bytes, memoized
-from faunadb.errors import Malformed, QueryError
+from faunadb.errors import Malformed
 from faunadb.fql.executor.consumers import read_all
 from faunadb.fql.executor.cursor_authors import CursorAuthors, Issuer, encode_author, issuer_of
+from faunadb.fql.executor.cursor_fields import (
+    CODE_CHARS_PER_STEP,
+    OutdatedCursor,
+    TokenCode,
+    TokenFunction,
+    check_computed_fields,
+    check_migrations,
+    computed_fields_in,
+)
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
 from faunadb.fql.executor.search import SearchSet
@@ -49,7 +56,7 @@ from faunadb.fql.executor.sets import (
 from faunadb.fql.runtime.authorization import past_of, snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, Privileges, ReadTime
-from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES, SPECIAL_FIELDS
+from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
 from faunadb.fql.runtime.page_time import PageTime, PinnedSet, unpinned
 from faunadb.fql.runtime.registry import GLOBALS
@@ -70,11 +77,7 @@ from faunadb.fql.runtime.values import (
     SetValue,
     UserFunction,
 )
-from faunadb.fql.syntax import nodes
-from faunadb.fql.syntax.nodes import children
-from faunadb.fql.syntax.parser import parse_closure
-from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, Step
-from faunadb.model.schema import Bound, CollectionDefinition, IndexStatus
+from faunadb.model.schema import Bound, IndexStatus
 from faunadb.model.times import parse_time
 from faunadb.model.value_codec import decode_value, encode_value
 from faunadb.model.values import (
@@ -92,20 +95,10 @@ VERSION = 7
 KEY_BYTES = 32
 IDS_FEATURE_LEVEL = 4  # An earlier member knows an ID in a token only as a string.
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
-_CODE_CHARS_PER_STEP = 16
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
 )
 _NESTED_MODULES = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
-
-
-class OutdatedCursor(QueryError):
-    """A schema change has invalidated a token. `change` is a sentence that describes it."""
-
-    def __init__(self, change: str) -> None:
-        message = f"The cursor is no longer valid. {change} Request the first page again."
-        super().__init__("invalid_cursor", message)
-        self.change = change
 
 
 class DecodedCursor(NamedTuple):
@@ -177,7 +170,7 @@ def _encrypt_token(
     charge_value(rt, [position, source], with_code=True)
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
-    computed = _computed_fields_in(rt, tree)
+    computed = computed_fields_in(rt, tree)
     extras = [awaits_commit, computed] if computed else [True] * awaits_commit
     body = encode_value(
         [VERSION, kind, rt.schema.scope, context.incarnation, [*issuer_of(rt)],
@@ -240,9 +233,9 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     position = decoder.decode(position)
     if issued_us < rt.schema.last_migration_us:
         watched = [tuple(path) for path in position] if kind == "events" else []
-        _check_migrations(rt, issued_us, decoder, watched)
+        check_migrations(rt, issued_us, decoder.code, watched)
     for computed in flags[1:2]:
-        _check_computed_fields(rt, decoder, computed)
+        check_computed_fields(rt, decoder.code, computed)
     return DecodedCursor(source, position, size, snapshot, issued_us, authors.context, privileges)
 
 
@@ -281,157 +274,6 @@ def _is_same_caller(rt: Runtime, held: Privileges, ts: int) -> bool:
         return True
     rt.charge(READ_STEPS)
     return rt.view.at(ts).get(caller.identity.coll, caller.identity.id) is not None
-
-
-# ---------------------------------------------------------------- schema changes
-
-_Path = tuple[str | int, ...]
-
-
-def _check_migrations(
-    rt: Runtime, issued_us: int, decoder: "_Decoder", watched: list[_Path]
-) -> None:
-    """Raise `OutdatedCursor` if a later migration took away a field that a token names.
-
-    Even past versions are read in the new shape, so the token would find null there. Code can
-    follow references, so its names are compared with the migrations of every collection.
-    """
-    names, argument_fields = _used_names(rt, decoder)
-    fields = {path[0] for path in watched} | argument_fields
-    rt.charge(len(rt.schema.collections) >> 3)
-    for coll in rt.schema.collections.values():
-        steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
-        is_own = coll.id in decoder.collections
-        own_watched, roots = (watched, fields) if is_own else ([], set())
-        for step in steps:
-            rt.charge(1 + len(own_watched) + (len(roots) >> 3))
-            for verb, path in _taken_fields(coll, step, roots):
-                if path[-1] in names or any(path[: len(w)] == w[: len(path)] for w in own_watched):
-                    field = "".join(f".{name}" for name in path)
-                    raise OutdatedCursor(
-                        f"It uses the field `{field}` of `{coll.name}`, "
-                        f"which a later migration {verb}."
-                    )
-
-
-def _computed_fields_in(rt: Runtime, tree: Any) -> list[tuple[int, str]]:
-    """Return the collection and the name of each computed field whose name occurs in a set."""
-    if not (computed := rt.schema.computed_fields):
-        return []
-    encoded = encode_value(tree)
-    rt.charge(len(computed) * (64 + len(encoded)) >> 10)
-    return [(coll, name) for coll, name in computed if name.encode() in encoded]
-
-
-def _check_computed_fields(rt: Runtime, decoder: "_Decoder", computed: list[Any]) -> None:
-    """Raise `OutdatedCursor` if a token names a computed field that is gone, and would be null."""
-    rt.charge(len(computed))
-    for number, name in computed:
-        coll = rt.schema.collections.get(number)
-        if coll and name not in coll.computed_field_names and name in _used_names(rt, decoder)[0]:
-            raise OutdatedCursor(
-                f"It uses the computed field `.{name}` of `{coll.name}`, which no longer exists."
-            )
-
-
-def _used_names(rt: Runtime, decoder: "_Decoder") -> tuple[set[str], set[str]]:
-    """Return the field names in a token's functions, and those that belong to their arguments."""
-    names = set[str]()
-    argument_fields = set[str]()
-    for text, captured in decoder.functions:
-        rt.charge(len(text) // _CODE_CHARS_PER_STEP)
-        used = _names_in(text)
-        names |= used.names
-        argument_fields |= used.argument_fields
-        if used.computes_name:  # These strings can be secret, so no message may show them.
-            names.update(_strings_in(captured))
-    return names, argument_fields
-
-
-def _strings_in(encoded: list[Any]) -> Iterator[str]:
-    """Yield the strings and keys in encoded values, their arrays and their objects."""
-    pending = list(encoded)
-    while pending:
-        match pending.pop():
-            case str(text):
-                yield text
-            case ["[", *items]:
-                pending += items
-            case ["{", fields]:
-                yield from fields
-                pending += fields.values()
-
-
-def _taken_fields(
-    coll: CollectionDefinition, step: Step, roots: set[str | int]
-) -> list[tuple[str, _Path]]:
-    """Return the fields that lose values in `step`, each with a verb for the error message.
-
-    The fields of a wildcard are unknown, so they are chosen from the top-level names `roots`.
-    """
-    match step:
-        case Move(source=path):
-            return [("moved", path)]
-        case Drop(path=path):
-            return [("dropped", path)]
-        case Split(path=path):
-            return [("split", path)]
-        case MoveWildcard(keep=keep):
-            moved = roots.difference(keep, SPECIAL_FIELDS, coll.computed_field_names)
-            return [("moved", (name,)) for name in sorted(moved, key=str)]
-    return []
-
-
-class _Names(NamedTuple):
-    """The field names in a function. `argument_fields` certainly belong to its argument."""
-
-    names: frozenset[str]
-    argument_fields: frozenset[str]
-    computes_name: bool  # as in `a[b]`
-
-
-@memoized(code_bytes)
-def _names_in(text: str) -> _Names:
-    names = set[str]()
-    fields = set[str]()
-    literals = set[str]()
-    computes_name = False
-    for node, reads_argument in _walk_function(parse_closure(text)):
-        if isinstance(node, nodes.Literal) and type(node.value) is str:
-            literals.add(node.value)
-        path: list[str] = []
-        for link in node.links if isinstance(node, nodes.Chain) else ():
-            match link:
-                case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
-                    path.append(name)
-                case nodes.Index((argument,)) if not isinstance(argument, nodes.Literal):
-                    computes_name = True
-        names.update(path)
-        if reads_argument:
-            fields.update(path[:1])
-    if computes_name:
-        names |= literals
-    return _Names(frozenset(names), frozenset(fields), computes_name)
-
-
-def _walk_function(function: nodes.Node) -> Iterator[tuple[nodes.Node, bool]]:
-    """Yield each node of a function, and whether it is a chain or projection on the argument."""
-    own = {one.name for one in function.parameters} if isinstance(function, nodes.Lambda) else ()
-    pending = [(function, False)]  # each with whether `This` is the argument there
-    while pending:
-        node, is_this = pending.pop()
-        base = node.base if isinstance(node, nodes.Chain | nodes.Project) else None
-        reads_argument = (is_this and isinstance(base, nodes.This)) or (
-            isinstance(base, nodes.Variable) and base.name in own
-        )
-        yield node, reads_argument
-        for child in children(node):
-            if isinstance(node, nodes.ShortLambda):
-                pending.append((child, node is function))
-            elif isinstance(node, nodes.Project) and child is not base:
-                pending.append((child, reads_argument))
-            else:
-                pending.append((child, is_this))
 
 
 # ---------------------------------------------------------------- values
@@ -508,7 +350,7 @@ def _encoded_fields(set_type: type) -> tuple[str, ...]:
 def _encode_lambda(rt: Runtime, value: Lambda) -> Any:
     captured = [_encode(rt, item) for item in value.captured]
     text = value.code.text()
-    rt.charge(len(text) // _CODE_CHARS_PER_STEP)
+    rt.charge(len(text) // CODE_CHARS_PER_STEP)
     return ["f", text, list(value.code.captures), captured, encode_author(rt, value.author)]
 
 
@@ -521,8 +363,8 @@ class _Decoder:
         self._author = authors.decode
         self._is_own = authors.is_own
         self._times: dict[bytes, PageTime | None] = {}  # by their encoding
-        self.functions: list[tuple[str, list[Any]]] = []  # with their encoded captured values
-        self.collections: set[int] = set()  # of the sets and documents
+        self.code = TokenCode([], set())
+        self._has_mapped = False  # whether the next function can get something else than documents
 
     def privileges(self, held: Any) -> Privileges | None:
         """Return the privileges that the caller had, or None if another caller issued the token."""
@@ -564,7 +406,7 @@ class _Decoder:
                     self._times[key] = self._rt.run_as(self._author(author), page_time, *arguments)
                 return self._times.get(key)
             case ["d", coll, doc_id, name, at, cause, author, *stored_id]:
-                self.collections.add(coll)
+                self.code.collections.add(coll)
                 context = None if author is None else self._author(author)
                 doc = Doc(coll, doc_id, self.decode(at), name=name, cause=cause, author=context)
                 doc.stored_as = Ref(coll, stored_id[0]) if stored_id else None
@@ -574,9 +416,12 @@ class _Decoder:
             case ["b", this, name, author]:
                 return self._method(self.decode(this), name, author)
             case ["f", text, captures, captured, author]:
-                self.functions.append((text, captured))
                 code = self._rt.compiler.closure(text, tuple(captures), "*decoded_set*")
+                has_mapped, self._has_mapped = self._has_mapped, True  # for captured functions
                 values = [self.decode(item) for item in captured]
+                self._has_mapped = has_mapped
+                named = dict(zip(captures, values, strict=True))
+                self.code.functions.append(TokenFunction(text, named, not has_mapped))
                 return Lambda(specialized(self._rt, code, values), values, self._author(author))
             case ["s", tag, *fields, index, author]:
                 source = self._set(tag, fields, author)
@@ -609,12 +454,13 @@ class _Decoder:
         if set_type is None or len(fields) != len(_encoded_fields(set_type)):
             raise invalid_cursor()  # A later version has issued it.
         decoded = [self.decode(item) for item in fields]
+        self._has_mapped |= tag in ("map", "flatMap", "groupBy")
         if tag == "order":
             decoded[1] = tuple((function, descending) for function, descending in decoded[1])
         if tag == "groupBy":
             decoded[2] = tuple(map(tuple, decoded[2]))
         if set_type in (AllSet, IndexSet, SearchSet):
-            self.collections.add(decoded[0])
+            self.code.collections.add(decoded[0])
             decoded.append(self._author(author))
         source = set_type(*decoded)
         if isinstance(source, IndexSet):

@@ -185,7 +185,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     # A stream's requests for a status or for a route have no events to lose.
     if feed.context.roles and request.changes != () and not request.plans_route:
         ts = Change(*request.changes[0]).ts - 1 if request.changes else position.ts
-        if ts < feed.schema.version or feed.schema.has_building_index:
+        if ts < feed.schema.version or feed.schema.has_unusable_index:
             check_role_indexes(rt, feed.reader, parts.coll, ts, noun)
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
     return _ResolvedSource(parts, position, issued_us, past_roles, *_base_keys(rt, parts))

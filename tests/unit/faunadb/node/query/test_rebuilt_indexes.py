@@ -127,19 +127,73 @@ def test_feed_can_start_before_an_index_that_is_older_than_its_collection(
     assert ["first"] == events(store, token, "@role/Late", start=start)
 
 
-def test_feed_fails_while_the_index_of_its_role_is_being_built(
-    store: EngineStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
-    grant(store, "t => isOpen()")
-    token = store.data("T.all().map(.s).eventSource()", READER)
-    store.data("T.create({s: 'old'})")
-    store.data(REBUILD)
+MEMBER = "@doc/U/1"
+ROLES = {  # The predicates of a membership and of the `read` privilege.
+    "privilege": (None, "t => isOpen()"),
+    "membership": ("u => isOpen()", True),
+}
 
-    assert "is being built" in events(store, token, READER)
+
+def grant_to_member(store: EngineStore, place: str) -> None:
+    """Give `MEMBER` the role R, and another one that lets it list `T` but read nothing."""
+    store.data("Collection.create({name: 'U'}).name")
+    store.data("U.create({id: 1}).id")
+    role = """Role.create({name: name, membership: {resource: 'U', predicate: member},
+        privileges: {resource: 'T', actions: {read: read}}}).name"""
+    store.data(role, name="R", member=ROLES[place][0], read=ROLES[place][1])
+    store.data(role, name="Guest", member=None, read="t => false")
+
+
+@pytest.mark.parametrize("place", ROLES)
+def test_feed_does_not_pass_the_time_in_which_the_index_of_its_role_was_built(
+    store: EngineStore, monkeypatch: pytest.MonkeyPatch, place: str
+) -> None:
+    """The predicate failed during the build, which denied the documents of that time."""
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
+    grant_to_member(store, place)
+    token = store.data("T.all().map(.s).eventSource()", MEMBER)
+    store.data(REBUILD)
+    store.data("T.create({s: 'during'}).id")
+
+    assert "is being built" in events(store, token, MEMBER)
     while store.build_step():
         pass
-    assert ["old"] == events(store, token, READER)
+    store.data("T.create({s: 'after'})")
+    message = events(store, token, MEMBER)
+
+    assert "the index `byKind` of `M`" in message
+    (built_us,) = re.findall(r"`start_ts` (\d+)", message)
+    assert ["after"] == events(store, token, MEMBER, start=(int(built_us), 0))
+
+
+@pytest.mark.parametrize("place", ROLES)
+def test_feed_keeps_its_events_if_the_index_of_its_role_was_usable_throughout(
+    store: EngineStore, place: str
+) -> None:
+    grant_to_member(store, place)
+    token = store.data("T.all().map(.s).eventSource()", MEMBER)
+    store.data("T.create({s: 'before'})")
+    store.data(REBUILD)
+    store.data("T.create({s: 'after'})")
+
+    assert ["before", "after"] == events(store, token, MEMBER)
+
+
+@pytest.mark.parametrize("place", ROLES)
+def test_feed_fails_while_the_index_of_its_role_has_failed(
+    store: EngineStore, monkeypatch: pytest.MonkeyPatch, place: str
+) -> None:
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
+    grant_to_member(store, place)
+    token = store.data("T.all().map(.s).eventSource()", MEMBER)
+    store.data("M.create({kind: 'a', n: Array.sequence(0, 2000)}).id")
+    values = "[{field: 'n', mva: true}, {field: 'n', mva: true, order: 'desc'}]"
+    store.data(REBUILD.replace("[{field: 'n'}]", values))
+    while store.build_step():
+        pass
+    store.data("T.create({s: 'hidden'}).id")
+
+    assert "which has failed" in events(store, token, MEMBER)
 
 
 def test_failure_does_not_reveal_a_hidden_write(

@@ -38,15 +38,37 @@ SETS_WITH_TITLE = [
 SETS_WITHOUT_TITLE = [
     "Ticket.all()",
     "Ticket.byStatus('open')",
-    "Ticket.where(.status != 'title' && .status.length > 0)",
+    "Ticket.where(.status != 'title')",
     "Ticket.all().map(t => { title: t.status, id: t.id })",
+    "let o = { want: 'open' }; Ticket.where(.status == o.want)",
+    "let labels = { open: 'Open' }; Ticket.all().map(t => labels[t.status])",
+    "let name = 'status'; Ticket.all().map(t => t[name])",
+]
+# These read fields of other values, which could be documents whose wildcard had such a field.
+SETS_WITH_OTHER_FIELDS = [
+    "Ticket.where(.status.length > 0)",
     "Ticket.all().map(t => [{ label: t.status }].map(x => x.label))",
     "Ticket.all().map(t => [{ label: t.status }].map(.label))",
     "Ticket.all().map(t => t { status, rest { label } })",
     "Ticket.all().map(t => [{ label: t.status }].map(.label).concat([t.rest { label }]))",
-    "let o = { want: 'open' }; Ticket.where(.status == o.want)",
     "Ticket.all().map(t => [t.status, Date.today().year])",
 ]
+# The code does not show that these read the title of a ticket.
+HIDDEN_TITLES = [
+    "Ticket.all().map(t => t['ti' + 'tle'])",
+    "Ticket.all().map(t => t[t.rest.name])",
+    "Ticket.all().map(t => ['title'].map(name => t[name]).first())",
+    "Ticket.all().map(t => Object.select(t.data, ['title']))",
+    "Ticket.all().map(t => { let same = t; same.title })",
+    "Ticket.all().map(t => t.data.title)",
+    "Note.all().map(.ticket.title)",
+    "Note.all().map(.ticket).map(.title)",
+    "Note.all().map(n => [n.ticket].map(n => n.title).first())",
+    "Note.all().map(n => n.ticket { title }).map(x => Object.values(x)[0])",
+    "let get = t => t.title; Note.all().map(n => get(n.ticket))",
+    "let name = 'title'; Note.all().map(n => n.ticket[name])",
+]
+TITLED = {"status": "open", "title": "a", "rest": {"name": "title"}}
 CREATE = "[1, 2, 3].forEach(_ => Ticket.create({ status: 'open' }))"
 
 
@@ -73,16 +95,26 @@ def feed(store: EngineStore, token: str, start: Any = None, who: str = "admin") 
     return store.feed(FeedRequest(token, 16, start), who)
 
 
+def names_the_change(message: str, text: str, step: str, verb: str) -> bool:
+    if "wildcard" in step and "get(t)" in text:
+        return "a field of `Ticket` that a later `move_wildcard` moved." in message
+    return f"`.title` of `Ticket`, which a later migration {verb}." in message
+
+
+def unaffected_sets(step: str) -> list[str]:
+    return SETS_WITHOUT_TITLE + ([] if "wildcard" in step else SETS_WITH_OTHER_FIELDS)
+
+
 @pytest.mark.parametrize(("before", "after", "step", "verb"), MIGRATIONS)
 def test_migration_invalidates_only_the_event_sources_that_name_its_field(
     before: str, after: str, step: str, verb: str
 ) -> None:
     store = tickets(before)
     named = [f"{one}.eventSource()" for one in SETS_WITH_TITLE] + ["Ticket.all().eventsOn(.title)"]
-    others = [f"{one}.eventSource()" for one in SETS_WITHOUT_TITLE]
+    others = [f"{one}.eventSource()" for one in unaffected_sets(step)]
     others.append("Ticket.all().eventsOn(.status)")
     tokens = {text: store.data(text) for text in named + others}
-    unrelated = store.data("Note.all().eventsOn(.title)")
+    unrelated = store.data("Note.all().eventsOn(.title).where(.text != null)")
     store.data(CREATE)
     migrate(store, after, step)
     store.data(CREATE)
@@ -90,7 +122,7 @@ def test_migration_invalidates_only_the_event_sources_that_name_its_field(
     for text in named:
         message = feed(store, tokens[text]).get("invalid", "")
         assert message.startswith("Invalid request body: invalid event source provided. "), text
-        assert f"`.title` of `Ticket`, which a later migration {verb}." in message
+        assert names_the_change(message, text, step, verb), text
     for text in others:
         assert 6 == len(feed(store, tokens[text])["events"]), text
     assert [] == feed(store, unrelated)["events"]
@@ -120,15 +152,31 @@ def test_migration_invalidates_only_the_cursors_that_name_its_field(
     store = tickets(before)
     store.data("Ticket.all().forEach(.update({ title: 'a' }))")
     named = [*SETS_WITH_TITLE, "(Ticket.all() { id, title })", "Ticket.all().order(desc(.title))"]
-    cursors = {one: store.data(f"{one}.paginate(1).after") for one in named + SETS_WITHOUT_TITLE}
+    others = unaffected_sets(step)
+    cursors = {one: store.data(f"{one}.paginate(1).after") for one in named + others}
     migrate(store, after, step)
 
     for text in named:
         error = store.query("Set.paginate(after)", after=cursors[text])["data"]
         assert "invalid_cursor" == error.get("code"), text
-        assert f"`.title` of `Ticket`, which a later migration {verb}." in error["message"]
-    for text in SETS_WITHOUT_TITLE:
+        assert names_the_change(error["message"], text, step, verb), text
+    for text in others:
         assert 1 == len(store.data("Set.paginate(after).data", after=cursors[text])), text
+
+
+@pytest.mark.parametrize(("before", "after", "step"), [one[:3] for one in MIGRATIONS])
+def test_migration_invalidates_a_source_whose_code_hides_the_field(
+    before: str, after: str, step: str
+) -> None:
+    store = tickets(before)
+    tokens = {text: store.data(f"{text}.eventSource()") for text in HIDDEN_TITLES}
+    store.data("Note.create({ ticket: Ticket.create(t) }).id", t=TITLED)
+    for text, token in tokens.items():
+        assert ["a"] == [event.get("data", event) for event in feed(store, token)["events"]], text
+    migrate(store, after, step)
+
+    for text, token in tokens.items():
+        assert "`Ticket`" in feed(store, token).get("invalid", ""), text
 
 
 @pytest.mark.parametrize(
@@ -156,9 +204,11 @@ def test_captured_string_does_not_appear_in_an_error(before: str, after: str, st
     store = tickets(before)
     text = "let name = 'status'; let secret = 'hidden'; Ticket.where(t => t[name] != secret)"
     token = store.data(f"{text}.eventSource()")
+    named = store.data("let name = 'hidden'; Ticket.where(t => t[name] == 1).eventSource()")
     migrate(store, after, step)
 
     assert [] == feed(store, token).get("events")
+    assert "hidden" not in json.dumps(feed(store, named))
 
 
 def test_migration_invalidates_a_source_that_follows_a_reference_to_its_field() -> None:

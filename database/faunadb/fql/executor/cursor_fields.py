@@ -1,0 +1,202 @@
+"""The check that a cursor or an event source reads no field that a schema change has taken away.
+
+A token keeps its code, and even past versions are read in the new shape, so the code would find
+null there. The check sees only the code. It therefore also refuses a token that merely may read
+such a field, because it computes a name or does not show whose field it reads.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from faunadb.cache import code_bytes, memoized
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.nodes import children
+from faunadb.fql.syntax.parser import parse_closure
+from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split
+from faunadb.model.schema import CollectionDefinition
+from faunadb.model.value_codec import encode_value
+
+CODE_CHARS_PER_STEP = 16
+_VERBS = {Move: "moved", Drop: "dropped", Split: "split"}
+_PATH_METHODS = ("select", "hasPath")  # of `Object`
+_Path = tuple[str | int, ...]
+
+
+class OutdatedCursor(QueryError):
+    """A schema change has invalidated a token. `change` is a sentence that describes it."""
+
+    def __init__(self, change: str) -> None:
+        message = f"The cursor is no longer valid. {change} Request the first page again."
+        super().__init__("invalid_cursor", message)
+        self.change = change
+
+
+class TokenFunction(NamedTuple):
+    """A function in a token. If it `gets_documents`, they are of the token's collections."""
+
+    text: str
+    captured: dict[str, Any]
+    gets_documents: bool
+
+
+class TokenCode(NamedTuple):
+    """The functions of a token, and the collections of its sets and documents."""
+
+    functions: list[TokenFunction]
+    collections: set[int]
+
+
+@dataclass
+class _Names:
+    """The fields that a token's functions read."""
+
+    own: set[str] = field(default_factory=set)  # of the documents of its collections
+    others: set[str] = field(default_factory=set)  # may be secret strings, which no message shows
+    has_computed: bool = False
+
+    def __contains__(self, name: str) -> bool:
+        return name in self.own or name in self.others
+
+
+def check_migrations(rt: Runtime, issued_us: int, code: TokenCode, watched: list[_Path]) -> None:
+    """Raise `OutdatedCursor` if a migration after `issued_us` took away a field of a token.
+
+    Code can follow references, so its names are compared with the migrations of every collection.
+    """
+    names = _names(rt, code)
+    rt.charge(len(rt.schema.collections) >> 3)
+    for coll in rt.schema.collections.values():
+        is_own = coll.id in code.collections
+        own_watched = watched if is_own else []
+        roots = names.own | {str(path[0]) for path in watched} if is_own else set()
+        steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
+        for step in steps:
+            rt.charge(1 + len(own_watched) + ((len(roots) + len(names.others)) >> 3))
+            match step:
+                case Move(source=path) | Drop(path=path) | Split(path=path):
+                    verb = _VERBS[type(step)]
+                    is_watched = any(path[: len(w)] == w[: len(path)] for w in own_watched)
+                    if is_watched or path[-1] in names:
+                        raise _taken("uses", coll, path, verb)
+                    if names.has_computed:
+                        raise _taken("computes a name, which may be", coll, path, verb)
+                case MoveWildcard(keep=keep):
+                    kept = {*keep, *SPECIAL_FIELDS, *coll.computed_field_names}
+                    if moved := roots - kept:
+                        raise _taken("uses", coll, (min(moved),), "moved")
+                    if names.has_computed or names.others - kept:
+                        raise OutdatedCursor(
+                            f"It may use a field of `{coll.name}` that a later `move_wildcard` moved."
+                        )
+
+
+def _taken(use: str, coll: CollectionDefinition, path: _Path, verb: str) -> OutdatedCursor:
+    name = "".join(f".{part}" for part in path)
+    return OutdatedCursor(
+        f"It {use} the field `{name}` of `{coll.name}`, which a later migration {verb}."
+    )
+
+
+def computed_fields_in(rt: Runtime, tree: Any) -> list[tuple[int, str]]:
+    """Return the collection and the name of each computed field whose name occurs in a set."""
+    if not (computed := rt.schema.computed_fields):
+        return []
+    encoded = encode_value(tree)
+    rt.charge(len(computed) * (64 + len(encoded)) >> 10)
+    return [(coll, name) for coll, name in computed if name.encode() in encoded]
+
+
+def check_computed_fields(rt: Runtime, code: TokenCode, computed: list[Any]) -> None:
+    """Raise `OutdatedCursor` if a token names a computed field that is gone, and would be null."""
+    rt.charge(len(computed))
+    for number, name in computed:
+        coll = rt.schema.collections.get(number)
+        if coll and name not in coll.computed_field_names:
+            names = _names(rt, code)
+            if name in names or names.has_computed:
+                raise OutdatedCursor(
+                    f"It uses the computed field `.{name}` of `{coll.name}`, which no longer exists."
+                )
+
+
+# ---------------------------------------------------------------- the names in code
+
+
+class _Read(NamedTuple):
+    """A field or a subscript in a function. The variables are those that it captures."""
+
+    name: str | None  # None if it is computed
+    is_of_argument: bool = False
+    variable: str | None = None  # from which it is read
+    name_variable: str | None = None
+
+
+def _names(rt: Runtime, code: TokenCode) -> _Names:
+    names = _Names()
+    for text, captured, gets_documents in code.functions:
+        rt.charge(len(text) // CODE_CHARS_PER_STEP)
+        for read in _reads_in(text):
+            name = read.name or captured.get(read.name_variable or "")
+            if type(captured.get(read.variable or "")) in (dict, list) or type(name) is int:
+                continue  # No migration changes a captured value or the positions in an array.
+            if type(name) is not str:
+                names.has_computed = True
+            elif read.name and read.is_of_argument and gets_documents:
+                names.own.add(name)
+            else:
+                names.others.add(name)
+    return names
+
+
+@memoized(code_bytes)
+def _reads_in(text: str) -> frozenset[_Read]:
+    function = parse_closure(text)
+    inner = (node for node, _ in _walk(function, set()) if node is not function)
+    rebound = {name for node in inner for name in _bound_by(node)}
+    arguments = _bound_by(function) - rebound
+
+    def variable_of(node: nodes.Node) -> str | None:
+        return node.name if isinstance(node, nodes.Variable) and node.name not in rebound else None
+
+    reads = set[_Read]()
+    for node, is_this in _walk(function, arguments):
+        if not isinstance(node, nodes.Chain):
+            continue
+        variable = variable_of(node.base)
+        is_argument = variable in arguments or (is_this and isinstance(node.base, nodes.This))
+        for link in node.links:
+            match link:
+                case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
+                    reads.add(_Read(name, is_argument, variable))
+                case nodes.Index((index,)) if not isinstance(index, nodes.Literal):
+                    reads.add(_Read(None, is_argument, variable, variable_of(index)))
+                case nodes.Method(name) if name in _PATH_METHODS:
+                    reads.add(_Read(None))
+            if not isinstance(link, nodes.Bang):
+                variable, is_argument = None, False
+    return frozenset(reads)
+
+
+def _bound_by(node: nodes.Node) -> set[str]:
+    if isinstance(node, nodes.Lambda):
+        return {one.name for one in (*node.parameters, node.variadic) if one}
+    return {node.name} if isinstance(node, nodes.Let) else set()
+
+
+def _walk(function: nodes.Node, arguments: set[str]) -> Iterator[tuple[nodes.Node, bool]]:
+    """Yield each node of a function, and whether `This` is the function's argument there."""
+    pending = [(function, False)]
+    while pending:
+        node, is_this = pending.pop()
+        yield node, is_this
+        for child in children(node):
+            if isinstance(node, nodes.ShortLambda):
+                pending.append((child, node is function))
+            elif isinstance(node, nodes.Project) and child is not (base := node.base):
+                pending.append((child, isinstance(base, nodes.Variable) and base.name in arguments))
+            else:
+                pending.append((child, is_this))
