@@ -90,7 +90,7 @@ def check_migrations(rt: Runtime, issued_us: int, code: TokenCode, watched: list
                         raise _taken("uses", coll, (min(moved),), "moved")
                     if names.has_computed or names.others - kept:
                         raise OutdatedCursor(
-                            f"It may use a field of `{coll.name}` that a later `move_wildcard` moved."
+                            f"It may use a field of `{coll.name}` that `move_wildcard` has moved."
                         )
 
 
@@ -118,9 +118,8 @@ def check_computed_fields(rt: Runtime, code: TokenCode, computed: list[Any]) -> 
         if coll and name not in coll.computed_field_names:
             names = _names(rt, code)
             if name in names or names.has_computed:
-                raise OutdatedCursor(
-                    f"It uses the computed field `.{name}` of `{coll.name}`, which no longer exists."
-                )
+                subject = f"the computed field `.{name}` of `{coll.name}`"
+                raise OutdatedCursor(f"It uses {subject}, which no longer exists.")
 
 
 # ---------------------------------------------------------------- the names in code

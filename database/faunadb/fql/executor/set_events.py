@@ -33,6 +33,7 @@ from faunadb.fql.wire.result import Result
 
 EventType = Literal["add", "update", "remove"]
 Layer = WhereSet | MapSet
+Versions = tuple[Document | None, Document | None]  # in the base set, before and after a change
 
 
 class SetEvent(NamedTuple):
@@ -84,25 +85,30 @@ def _base_collection(base: SetValue) -> int:
     raise AssertionError(f"{base.tag} cannot be an event source")
 
 
-def compute_event(
-    parts: SourceParts,
-    doc_id: int,
-    before: Runtime,
-    after: Runtime,
-    in_base: Callable[[Document], bool],
-) -> SetEvent | None:
-    """Return the event for a document that the transaction at the time of `after` wrote, or None.
+def changed_versions(
+    coll: int, doc_id: int, before: Runtime, after: Runtime, in_base: Callable[[Document], bool]
+) -> Versions:
+    """Return the versions of a document that the transaction at the time of `after` wrote.
 
-    `in_base` tests whether a version is in the base set. Raises `QueryError` or `OverBudget`.
+    `in_base` tests whether a version is in the base set.
     """
-    written = after.view.get(parts.coll, doc_id)
+    written = after.view.get(coll, doc_id)
     after.charge_bytes_read()
     if written is not None and written.ts != after.view.snapshot_ts:
-        return None  # An index backfill: the document itself did not change.
-    previous = before.view.get(parts.coll, doc_id)
+        return None, None  # An index backfill: the document itself did not change.
+    previous = before.view.get(coll, doc_id)
     before.charge_bytes_read()
-    old = _readable(before, previous if previous is not None and in_base(previous) else None)
-    new = _readable(after, written if written is not None and in_base(written) else None)
+    return (
+        previous if previous is not None and in_base(previous) else None,
+        written if written is not None and in_base(written) else None,
+    )
+
+
+def compute_event(
+    parts: SourceParts, versions: Versions, before: Runtime, after: Runtime
+) -> SetEvent | None:
+    """Return the event for a change, or None. Raises `QueryError` or `OverBudget`."""
+    old, new = _readable(before, versions[0]), _readable(after, versions[1])
     was_member, old_value = _apply_filters(before, old, parts.filters)
     is_member, new_value = _apply_filters(after, new, parts.filters)
     if is_member:

@@ -25,8 +25,16 @@ from faunadb.errors import Forbidden, InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
 from faunadb.fql.executor.computed_index import IndexFieldEvaluator
-from faunadb.fql.executor.cursors import DecodedCursor, OutdatedCursor, decode_event_source
-from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
+from faunadb.fql.executor.cursor_fields import OutdatedCursor
+from faunadb.fql.executor.cursors import DecodedCursor, decode_event_source
+from faunadb.fql.executor.set_events import (
+    EventType,
+    SourceParts,
+    Versions,
+    changed_versions,
+    compute_event,
+    decompose_source,
+)
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
 from faunadb.fql.optimizer.planner import IndexPlanner
 from faunadb.fql.runtime.authorization import may_list, may_list_history
@@ -48,6 +56,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.times import format_micros, format_time
 from faunadb.model.values import Time, resolved
+from faunadb.node.query.event_history import shortest_history
 from faunadb.node.query.past_roles import PastRoles
 from faunadb.node.query.role_indexes import check_role_indexes, is_older_than_index
 from faunadb.node.query.routes import earliest, jwt_expiry_us
@@ -66,7 +75,7 @@ from faunadb.store.history.changes import (
     packed,
     terms_key_range,
 )
-from faunadb.store.horizon import collection_horizon
+from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon
 from faunadb.store.indexes.entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
@@ -86,6 +95,7 @@ ACCESS_READS_MAX = 12  # the keys and ranges of its caller that a stream watches
 FEW_CHANGES = 2  # are cheaper to evaluate than to plan for
 
 _encode = msgspec.json.Encoder().encode
+_FAILED = object()  # the outcome of an event whose computation raises an error
 Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
 
@@ -486,12 +496,14 @@ class _Page:
             elif change.ts <= feed.context.roles_since_us:
                 before.past, _ = self._source.past_roles.at(before, change.ts - 1)
                 after.past, _ = self._source.past_roles.at(after, change.ts)
-            event = compute_event(
-                self._source.parts, change.doc_id, before, after, self._in_base_set
-            )
-            data = None
-            if event is not None:
-                data = fill_transaction_time(encode_result(event.data, Format.TAGGED), change.ts)
+            coll = self._source.parts.coll
+            versions = changed_versions(coll, change.doc_id, before, after, self._in_base_set)
+            try:
+                event = self._event(change, versions, before, after)
+            except QueryError:
+                self._check_history(change, versions, _FAILED, before, after)
+                raise
+            self._check_history(change, versions, event, before, after)
         except RecursionError:
             if not feed.budget.deep:
                 raise OverBudget("stack") from None
@@ -506,14 +518,47 @@ class _Page:
         self._reads += reads
         self._bytes_read += bytes_read
         self._position = change.position
-        if event is not None and data is not None:
+        if event is not None:
             steps = feed.budget.spent - before_spent
             cost = (steps, reads, bytes_read) if self._exact_stats else (0, 0, 0)
-            self._add(event, data, _stats(*cost))
+            self._add(*event, _stats(*cost))
 
-    def _add(self, event: SetEvent, data: bytes, stats: bytes) -> None:
+    def _event(
+        self, change: Change, versions: Versions, before: Runtime, after: Runtime
+    ) -> tuple[EventType, bytes] | None:
+        event = compute_event(self._source.parts, versions, before, after)
+        if event is None:
+            return None
+        data = encode_result(event.data, Format.TAGGED)
+        return event.kind, fill_transaction_time(data, change.ts)
+
+    def _check_history(
+        self, change: Change, versions: Versions, outcome: object, before: Runtime, after: Runtime
+    ) -> None:
+        """Raise `QueryError` if `outcome` may be wrong, because it needs history that is gone."""
+        feed = self._feed
+        if change.ts >= feed.ts - HISTORY_MIN_US:
+            return
+        pasts = [rt.past.runtime for rt in (before, after) if rt.past]
+        views = [rt.view for rt in (before, after, *pasts) if isinstance(rt.view, QueryView)]
+        after.charge(len(feed.schema.collections) >> 3)
+        if (short := shortest_history(views, feed.schema, change.ts, feed.ts)) is None:
+            return
+        later = self._runtime(feed.view.at(short.horizon_us))
+        later.past_snapshot, later.steps_left = after.past_snapshot, after.steps_left
+        try:
+            is_same = outcome == self._event(change, versions, later, later)
+        except QueryError:
+            is_same = outcome is _FAILED
+        finally:
+            del later.planner
+            after.steps_left = later.steps_left
+        if not is_same:
+            raise short.error()
+
+    def _add(self, kind: EventType, data: bytes, stats: bytes) -> None:
         encoded = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
-            event.kind.encode(),
+            kind.encode(),
             data,
             self._position.ts,
             _encode(encode_position(*self._position)),

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from faunadb.errors import InvalidRequest
-from faunadb.fql.auth.authenticate import find_provider
+from faunadb.fql.auth.access_providers import find_provider
 from faunadb.fql.runtime.authorization import as_object_list, read_grant
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.state import Runtime

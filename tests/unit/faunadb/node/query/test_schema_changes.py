@@ -97,7 +97,7 @@ def feed(store: EngineStore, token: str, start: Any = None, who: str = "admin") 
 
 def names_the_change(message: str, text: str, step: str, verb: str) -> bool:
     if "wildcard" in step and "get(t)" in text:
-        return "a field of `Ticket` that a later `move_wildcard` moved." in message
+        return "a field of `Ticket` that `move_wildcard` has moved." in message
     return f"`.title` of `Ticket`, which a later migration {verb}." in message
 
 
