@@ -417,6 +417,11 @@ def own_secrets(site: Site, admin: str) -> list[str]:
 
 WITHDRAWALS: dict[str, tuple[str, str, Callable[[Site], object]]] = {
     "name removed": ("web", "NotAllowed", lambda site: site.sharing.pop("namespaces")),
+    "name removed while paused": (
+        "web",
+        "NotAllowed",
+        lambda site: (site.cluster["spec"].update(paused=True), site.sharing.pop("namespaces")),
+    ),
     "label removed": ("blog", "NotAllowed", lambda site: site.blog["labels"].clear()),
     "selector removed": ("blog", "NotAllowed", lambda site: site.sharing.pop("namespaceSelector")),
     "deleted": ("web", "NamespaceDeleted", lambda site: site.kube.delete_namespace("web")),

@@ -170,6 +170,20 @@ def test_rejected_query_is_repeated_once_with_its_id_and_only_with_a_new_secret(
     assert server.request_ids()[1] == server.request_ids()[2]
 
 
+def test_rejected_user_is_not_retried_with_the_secret_of_the_file(
+    client: Any, server: FakeMember, resolve: Resolve, file: Path
+) -> None:
+    mount(file, b"eve")
+    server.script = [unauthorized()]
+    ada = client.with_secret("ada")
+
+    with pytest.raises(Unauthorized):
+        resolve(ada.query("1"))
+    resolve(ada.query("1"))
+
+    assert ["Bearer ada"] * 2 == sent(server, "authorization")
+
+
 def test_query_with_an_unknown_outcome_is_not_repeated_with_a_new_secret(
     client: Any, server: FakeMember, resolve: Resolve, file: Path
 ) -> None:

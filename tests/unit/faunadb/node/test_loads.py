@@ -401,6 +401,19 @@ def test_replaced_database_is_kept_and_accepts_no_secret(site: Site) -> None:
     assert 7 == site.run("Note.all().count()", "team/old")
 
 
+def test_no_key_of_the_parent_opens_the_kept_database_after_it_returns(site: Site) -> None:
+    create_key = "Key.create({ role: 'admin', database: 'shop' }).secret"
+    old_key = site.run(create_key, "team")
+    site.backup().to(site, "team/shop", "team/shop", replace=global_id(site), keep_as="old").run()
+    new_key = site.run(create_key, "team")
+
+    site.run("Database.byName('shop')!.update({ name: 'wrong', mode: 'disabled' })", "team")
+    site.run("Database.byName('old')!.update({ name: 'shop', mode: null })", "team")
+
+    assert ["unauthorized"] * 2 == [site.run("1", each) for each in (old_key, new_key)]
+    assert 1 == site.run("1", site.run(create_key, "team"))
+
+
 def test_publication_fails_if_the_target_has_changed(site: Site) -> None:
     attempt = site.backup().to(site, "team/shop", "team/other", replace=global_id(site, "other"))
     publish = attempt.until(Publish)

@@ -16,7 +16,7 @@ from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreRequest
 from fauna_operator.model.api.stores import BackupStore, S3Store
 from fauna_operator.model.backups import Backup, SourceCluster
 from fauna_operator.policy import DEFAULT_POLICY
-from fauna_operator.render import backups
+from fauna_operator.render import backups, member_pod
 from fauna_operator.render.listing import listing_pod
 from fauna_operator.render.restores import auto_restore
 from fauna_operator.render.stores import KEYS_DIR
@@ -112,6 +112,16 @@ def test_backup_and_archiver_get_the_keys_but_deletion_and_listing_do_not() -> N
     assert "keys" == key_secret(backups.archive_deployment(desired(ENCRYPTED), cluster))
     assert "" == key_secret(backups.delete_job(done))
     assert "" == key_secret(listing_pod(desired(ENCRYPTED).spec, [], 60))
+
+
+def test_members_get_neither_the_keys_nor_the_credentials_of_the_store() -> None:
+    bucket = {"bucket": "backups", "credentials": {"secretName": "bucket-credentials"}}
+    cluster = desired({"s3": bucket, "encryption": {"secretName": "bucket-keys"}})
+
+    member = json.dumps(member_pod(cluster, ClusterIdentity(ID, 1, 1, 2, bootstrapped=True), 1))
+
+    assert {"bucket-credentials", "bucket-keys"} == set(cluster.spec.backup.storage.secret_names)
+    assert "bucket-" not in member
 
 
 @pytest.mark.parametrize("spec", [{}, {"storeRef": {"name": "other"}}])

@@ -256,6 +256,21 @@ def test_root_database_binds_an_audience_of_the_issuer_to_one_database() -> None
     assert 401 == query_with(host, secret, "1")
 
 
+def test_binding_follows_a_renamed_database() -> None:
+    host, shop = Cluster(1).elect(), Caller(path=("shop",))
+    provider, secret = 'AccessProvider.byName("p")!', token({**VALID_CLAIMS, "aud": "app"})
+    host.data('Database.create({ name: "shop" }).name')
+    for caller in (Caller(), shop):
+        create_schema(host, caller)
+    host.data("A.create({ id: 1 }).exists()", caller=shop)
+    audience = host.data(f"{provider}.audience", caller=shop)
+    host.data(f"{provider}.update({{ audiences: {{ app: '{audience}' }} }}).name")
+
+    host.data('Database.byName("shop")!.update({ name: "store" }).name')
+
+    assert query_with(host, secret, "A(1).exists()") is True
+
+
 @pytest.mark.parametrize(
     ("reason", "changes", "header"),
     [

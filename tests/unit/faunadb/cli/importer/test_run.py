@@ -131,6 +131,18 @@ def test_verification_notices_missing_documents_and_a_new_id_loads_them_again(im
     assert ["A", "3", "1", "2", "0", "0", "3"] == again.stdout.splitlines()[1].split()
 
 
+def test_new_import_leaves_a_changed_document_as_it_is(importer, folder):
+    export = write_export(folder, {"A": documents(3)})
+    importer.run(export)
+    importer.store.data("A('1')!.update({n: 100})")
+    changed = importer.store.data("A('1')")
+
+    importer.run(export, "--import-id", "again", status=3)
+
+    assert changed == importer.store.data("A('1')")
+    assert "another document with the ID 1" in importer.rejects_path.read_text()
+
+
 def test_collection_that_was_deleted_is_imported_again(importer, folder):
     source = write_csv(folder, 3)
     importer.run(*source)

@@ -49,6 +49,12 @@ def test_every_descendant_returns_with_its_settings(importer, folder):
     assert {2} == {each["format_version"] for each in manifests}
 
 
+def test_only_the_owner_can_read_the_files_of_an_export(folder):
+    files = export(tree(PATHS[:2]), folder)
+
+    assert {0o600} == {(folder / name).stat().st_mode & 0o777 for name in files}
+
+
 def test_snapshot_of_a_child_is_valid_only_there_and_within_its_history():
     store = tree(PATHS[:3])
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from faunadb.api.auth.header import Authenticator
 from faunadb.api.endpoints.feeds import feed_query
 from faunadb.api.headers import Options
 from faunadb.errors import TooManyPending, TooManyWrongPasswords
@@ -77,6 +78,17 @@ def test_every_check_is_refused_without_a_comparison_once_none_is_left(site: Sit
                 assert isinstance(outcome, TooManyWrongPasswords), text
                 assert 60 == outcome.retry_after_s
     assert [] == site.hashes
+
+
+def test_existing_token_works_while_its_account_is_locked(site: Site) -> None:
+    secret = site.change("logIn('sesame')")
+    user = Authenticator("root").caller(f"Bearer {secret}")
+    guess(site, 20)
+
+    outcomes = [site.run(host, query("1", caller=user)) for host in (site.leader, site.follower)]
+
+    assert 0 == guesses_left(site)
+    assert [200, 200] == statuses(outcomes)
 
 
 def test_predicate_cannot_hide_a_check(site: Site) -> None:
