@@ -22,7 +22,8 @@ from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
 from faunadb.fql.schema_warnings.duplicates import Duplicates
-from faunadb.model.schema import SystemCollection
+from faunadb.model.migration_steps import Move
+from faunadb.model.schema import CollectionDefinition, SystemCollection
 
 
 class DataLoss(msgspec.Struct, frozen=True):
@@ -49,7 +50,7 @@ def find_data_loss(rt: Runtime, changes: Iterable[Change]) -> list[DataLoss]:
             continue
         live = lookup(rt, Doc(coll, 0, name=name))
         assert live is not None, "the definition was read in this transaction"
-        descriptions = _describe(name, change.before, change.after)
+        descriptions = _describe(rt, name, change.before, change.after)
         losses += [DataLoss(live.id, pushed_us, text) for text in descriptions]
     return losses
 
@@ -62,7 +63,7 @@ def describe_destructive(rt: Runtime, changes: Iterable[Change]) -> list[str]:
         if change.before is None or (coll in ADMIN_ONLY_COLLECTIONS and rt.caller.role != "admin"):
             continue
         if coll == SystemCollection.COLLECTION:
-            descriptions += _describe(name, change.before, change.after)
+            descriptions += _describe(rt, name, change.before, change.after)
         elif change.after is None:
             descriptions.append(f"delete {KINDS[SystemCollection(coll)]} `{name}`")
     return descriptions
@@ -73,19 +74,28 @@ def list_confirmations(destructive: Sequence[str], added: Sequence[Duplicates]) 
     return [*destructive, *(f"activate {each}" for each in added)]
 
 
-def _describe(name: str, before: Fields, after: Fields | None) -> Iterator[str]:
+def _describe(rt: Runtime, name: str, before: Fields, after: Fields | None) -> Iterator[str]:
     if after is None:
         yield f"delete collection `{name}` and its documents"
         return
-    yield from _describe_migrations(name, before, after)
+    live = rt.schema.names[name]
+    assert isinstance(live, CollectionDefinition)
+    yield from _describe_migrations(live, before, after)
     if shortens_history(before, after):
         yield f"shorten the history of collection `{name}`"
     if shortens_ttl(before, after):
         yield f"make documents of collection `{name}` expire sooner"
 
 
-def _describe_migrations(name: str, before: Fields, after: Fields) -> Iterator[str]:
-    """Describe the steps that drop values, or move them to where queries do not look."""
+def _describe_migrations(
+    live: CollectionDefinition, before: Fields, after: Fields
+) -> Iterator[str]:
+    """Describe the steps that drop values, or move them to where queries do not look.
+
+    A move that has run before can have come back with an older file.
+    """
+    name = live.name
+    moved = {step for one in live.migrations for step in one.steps if isinstance(step, Move)}
     added: list[str] = []
     for statement in unapplied(parse_statements(after), parse_statements(before)):
         field = f"`{path_text(statement.paths[0])}`" if statement.paths else ""
@@ -93,6 +103,9 @@ def _describe_migrations(name: str, before: Fields, after: Fields) -> Iterator[s
             added.append(field)
         elif statement.kind == "drop":
             yield f"drop field {field} from collection `{name}`"
+        elif statement.kind == "move" and Move(*statement.paths) in moved:
+            target = path_text(statement.paths[1])
+            yield f"move field {field} of collection `{name}` to `{target}` once more"
         elif statement.kind == "move_conflicts":
             yield (
                 f"replace each value of {', '.join(added)} in collection `{name}` that does not "

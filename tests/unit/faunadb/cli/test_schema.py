@@ -118,6 +118,28 @@ def test_files_survive_a_push_and_a_pull_unchanged(server: Server) -> None:
     assert files == server.local()
 
 
+SWAP = "move .a -> .t; move .b -> .a; move .t -> .b"
+
+
+@pytest.mark.parametrize("later", [f"{SWAP}; add .c; backfill .c = 0", ""])
+def test_migration_that_comes_back_needs_consent(server: Server, later: str) -> None:
+    def text(steps: str, fields: str) -> str:
+        block = f"migrations {{ {steps} }}" if steps else ""
+        return f"collection A {{ a: Int?; b: Int?; {fields}; {block} }}"
+
+    fields = "c: Int" if later else "history_days 0"
+    server.push(text("", "history_days 0"))
+    server.store.data("A.create({ id: 1, a: 1, b: 2 })")
+    server.push(text(SWAP, "history_days 0"), "--stage")
+    server.run("commit")
+    server.push(text(later, fields))
+
+    output = server.push(text(SWAP, fields), status=1)
+
+    assert "move field `.b` of collection `A` to `.a` once more" in output
+    assert [2, 1] == server.store.data("[A(1)!.a, A(1)!.b]")
+
+
 def test_invalid_file_is_reported_with_its_position(server: Server) -> None:
     assert "main.fsl:2:" in server.push("collection A {\n  n: }", status=1)
     assert [] == server.writes
