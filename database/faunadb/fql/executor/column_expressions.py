@@ -7,11 +7,11 @@ supplies it in later batches.
 Note: nothing is compiled, so a query that is sent once pays nothing for this form.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Sized
 from functools import partial
 from itertools import chain, compress, repeat
 from operator import attrgetter, not_
-from typing import Any
+from typing import Any, Generic, Self, TypeVar
 
 from faunadb.fql.executor import subqueries
 from faunadb.fql.executor.batches.calls import Memo, call_each, invoke
@@ -61,6 +61,8 @@ from faunadb.fql.syntax.simple import THIS, placeholder_name
 
 NULL_MEMBERS = ("id", "coll", "exists", "toString", "name")  # A missing document may have these.
 _NOT_KNOWN = object()
+C = TypeVar("C")
+P = TypeVar("P", bound=Sized)
 
 
 class ColumnCode(BatchBody):
@@ -93,8 +95,11 @@ class ColumnCode(BatchBody):
         return evaluate(rt, Frame(code, memo, columns[-1].size, variables), self.body)
 
 
-class Frame:
-    """The variables of `size` rows. Others are those of the rows at `places` of the `parent`."""
+class BaseFrame(Generic[C, P]):
+    """The variables of `size` rows. Others are those of the rows at `places` of the `parent`.
+
+    `C` is the type of a column, and `P` that of a selection of its rows.
+    """
 
     __slots__ = ("code", "memo", "parent", "places", "size", "variables")
 
@@ -103,9 +108,9 @@ class Frame:
         code: LambdaCode,
         memo: Memo,
         size: int,
-        variables: dict[str, Column],
-        parent: "Frame | None" = None,
-        places: Places | None = None,
+        variables: dict[str, C],
+        parent: "BaseFrame[C, P] | None" = None,
+        places: P | None = None,
     ) -> None:
         self.code = code
         self.memo = memo
@@ -114,22 +119,36 @@ class Frame:
         self.parent = parent
         self.places = places
 
-    def get(self, name: str) -> Column | None:
+    def get(self, name: str) -> C | None:
         found = self.variables.get(name)
         if found is None and self.parent and (found := self.parent.get(name)) is not None:
-            found = self.variables[name] = found if self.places is None else found.take(self.places)
+            if self.places is not None:
+                found = self._take(found, self.places)
+            self.variables[name] = found
         return found
 
-    def select(self, places: Places) -> "Frame":
+    def _take(self, column: C, places: P) -> C:
+        raise NotImplementedError
+
+    def select(self, places: P) -> Self:
         """Return the frame of the rows at `places`, which are ascending and do not repeat."""
         if len(places) == self.size:
             return self
-        return Frame(self.code, self.memo, len(places), {}, self, places)
+        return type(self)(self.code, self.memo, len(places), {}, self, places)
 
     def inner_memo(self, key: Any) -> Memo:
         """Return the memo of the function that is called at one place in the code."""
         found: Memo = self.memo.setdefault(("call", key), {})
         return found
+
+
+class Frame(BaseFrame[Column, Places]):
+    """A frame whose columns are lists of values."""
+
+    __slots__ = ()
+
+    def _take(self, column: Column, places: Places) -> Column:
+        return column.take(places)
 
 
 def evaluate(rt: Runtime, frame: Frame, node: nodes.Expr) -> Column:

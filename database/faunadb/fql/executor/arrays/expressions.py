@@ -44,48 +44,18 @@ from faunadb.fql.syntax.simple import THIS, placeholder_name
 from faunadb.model.arrays.scalars import Array, Mask
 
 
-class _Frame:
-    """The variables of `size` rows. Others are those of the rows at `index` of the `parent`."""
+class _Frame(narrow.BaseFrame[Operand, Array]):
+    """A frame whose columns are wide."""
 
-    __slots__ = ("code", "index", "memo", "parent", "size", "variables")
+    __slots__ = ()
 
-    def __init__(
-        self,
-        code: LambdaCode,
-        memo: Memo,
-        size: int,
-        variables: dict[str, Operand],
-        parent: "_Frame | None" = None,
-        index: Array | None = None,
-    ) -> None:
-        self.code = code
-        self.memo = memo
-        self.size = size
-        self.variables = variables
-        self.parent = parent
-        self.index = index
-
-    def get(self, name: str) -> Operand | None:
-        found = self.variables.get(name)
-        if found is None and self.parent and (found := self.parent.get(name)) is not None:
-            found = self.variables[name] = (
-                found if self.index is None else selected(found, self.index)
-            )
-        return found
-
-    def select(self, index: Array) -> "_Frame":
-        if len(index) == self.size:
-            return self
-        return _Frame(self.code, self.memo, len(index), {}, self, index)
+    def _take(self, column: Operand, places: Array) -> Operand:
+        return selected(column, places)
 
     def narrowed(self, places: list[int]) -> narrow.Frame:
         return narrow.Frame(
             self.code, self.memo, len(places), {}, cast("narrow.Frame", self), places
         )
-
-    def inner_memo(self, key: Any) -> Memo:
-        found: Memo = self.memo.setdefault(("call", key), {})
-        return found
 
     def once_each(
         self,
