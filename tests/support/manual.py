@@ -1,4 +1,4 @@
-"""The shell commands and the manifests of the manual, for tests that run one section of a page."""
+"""The text, the shell commands and the manifests of the manual, for tests that run its pages."""
 
 import re
 import textwrap
@@ -7,6 +7,16 @@ from typing import Any
 from devcluster.paths import REPOSITORY
 from devcluster.release import NATIVE_ARCHITECTURE
 from support.yaml_text import load_yaml
+
+
+def read_page(address: str) -> str:
+    """Return a page of the manual, or the section of it that `page.md#anchor` names."""
+    page, _, anchor = address.partition("#")
+    text = (REPOSITORY / "docs" / page).read_text()
+    if not anchor:
+        return text
+    sections = {part.partition("\n")[0].lower(): part for part in text.split("\n## ")}
+    return sections[anchor.replace("-", " ")]
 
 
 def commands(page: str, heading: str) -> list[str]:

@@ -25,6 +25,7 @@ from typing import Any
 
 import pytest
 
+from support.manual import read_page
 from support.process.cluster import DIE_WITH_PARENT, ROOT
 from support.process.failure_logs import watch_log
 from support.process.markers import needs_root
@@ -89,19 +90,9 @@ def run_page(name: str, folder: Path, *continuations: str) -> str:
     return run_steps("\n".join(map(read_page, (name, *continuations))), folder)
 
 
-def read_page(name: str) -> str:
-    """Return the text of a page. For `page.md#anchor`, return only that top-level section."""
-    path, _, anchor = name.partition("#")
-    text = (ROOT / "docs" / path).read_text()
-    if not anchor:
-        return text
-    sections = {each.partition("\n")[0].lower(): each for each in text.split("\n## ")}
-    return sections[anchor.replace("-", " ")]
-
-
 def page_section(name: str, heading: str = "Without Kubernetes") -> str:
     """Return the text of a page from a heading up to the next one."""
-    text = (ROOT / "docs" / name).read_text().split(f"## {heading}\n")[1]
+    text = read_page(name).split(f"## {heading}\n")[1]
     return text.partition("\n##")[0]
 
 

@@ -10,6 +10,7 @@ from faunadb.fql.codegen.queries import parse_queries
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.nodes import Let
 from faunadb.fql.syntax.parser import parse_query
+from support.manual import read_page
 
 ROOT = Path(__file__).parents[3]
 CLI = ROOT / "database" / "faunadb" / "cli"
@@ -87,19 +88,9 @@ def applications() -> dict[str, Application]:
     return found
 
 
-def read(address: str) -> str:
-    """Return a page of the manual, or the section of it that `page.md#anchor` names."""
-    page, _, anchor = address.partition("#")
-    text = (ROOT / "docs" / page).read_text()
-    if not anchor:
-        return text
-    sections = {part.partition("\n")[0].lower(): part for part in text.split("\n## ")}
-    return sections[anchor.replace("-", " ")]
-
-
 def _page(page: str, *, is_setup: bool = False) -> Iterator[Step]:
     """Yield the steps of a page, without the examples that are meant to fail."""
-    for language, code in _BLOCK.findall(read(page)):
+    for language, code in _BLOCK.findall(read_page(page)):
         if language == "text" and re.search(r"(?m)^(collection|function|role) \w+", code):
             yield Step(code, is_schema=True, is_setup=is_setup)
         elif language == "js":

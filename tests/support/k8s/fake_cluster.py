@@ -7,7 +7,8 @@ It tracks the data directory on each volume and the committed Raft configuration
 
 import random
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
@@ -256,12 +257,7 @@ class ClusterEnvironment(FaultyApiServer):
                 elif "podIP" not in item.get("status", {}) and (
                     self._scheduled_pod_count() >= self.nodes or _has_missing_class(pvc)
                 ):
-                    condition = {
-                        "type": "PodScheduled",
-                        "status": "False",
-                        "message": "no node fits",
-                    }
-                    item["status"] = {"phase": "Pending", "conditions": [condition]}
+                    item["status"] = _unschedulable_status()
                 elif pvc is not None:
                     uid = pvc["metadata"]["uid"]
                     nonce = f"{self._next_id():032x}"
@@ -300,6 +296,16 @@ class ClusterEnvironment(FaultyApiServer):
             if self.learners[member_id] in ("", directory.nonce):
                 self.learners[member_id] = directory.nonce
                 directory.member = True
+
+    @contextmanager
+    def _unscheduled(self, pods: list[Manifest]) -> Iterator[None]:
+        """Hide `pods` from the kubelets during the block, and then report that no node fits."""
+        for pod in pods:
+            del self.objects["Pod", pod["metadata"]["name"]]
+        yield
+        for pod in pods:
+            pod["status"] = _unschedulable_status()
+            self.objects["Pod", pod["metadata"]["name"]] = pod
 
     def _scheduled_pod_count(self) -> int:
         pods = [item for (kind, _), item in self.objects.items() if kind == "Pod"]
@@ -401,6 +407,11 @@ class ClusterEnvironment(FaultyApiServer):
         if pod.get("status", {}).get("phase") != "Running" or uid not in self.directories:
             raise Unreachable("connection refused")
         return self.directories[uid]
+
+
+def _unschedulable_status() -> Manifest:
+    condition = {"type": "PodScheduled", "status": "False", "message": "no node fits"}
+    return {"phase": "Pending", "conditions": [condition]}
 
 
 def _has_missing_class(pvc: Manifest | None) -> bool:

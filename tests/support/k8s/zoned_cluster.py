@@ -222,13 +222,8 @@ class ZonedEnvironment(ClusterEnvironment):
         waiting = [pod for pod in self.of_kind("Pod") if not pod["spec"].get("nodeName")]
         self.rng.shuffle(waiting)
         pending = [pod for pod in waiting if not self._schedule(pod)]
-        for pod in pending:
-            del self.objects["Pod", pod["metadata"]["name"]]
-        super().run_kubelets()
-        for pod in pending:
-            condition = {"type": "PodScheduled", "status": "False", "message": "no node fits"}
-            pod["status"] = {"phase": "Pending", "conditions": [condition]}
-            self.objects["Pod", pod["metadata"]["name"]] = pod
+        with self._unscheduled(pending):
+            super().run_kubelets()
         for claim in self.of_kind(PVC):
             if "volumeName" not in claim["spec"]:
                 claim["status"] = {"phase": "Pending"}

@@ -23,7 +23,8 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.syntax.lexer import KEYWORDS
 from faunadb.fql.syntax.parser_operators import PRECEDENCE
 from support.fql.engine_store import EngineStore
-from support.fql.sample_applications import SAMPLE_DATA, read
+from support.fql.sample_applications import SAMPLE_DATA
+from support.manual import read_page
 
 ADMIN = "manual:admin"
 BLOCK = re.compile(r"^```(.*?)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -121,7 +122,7 @@ def scalars(value: Any) -> list[Any]:
 
 
 def check_page(runner: ExampleRunner, page: str, without: str = "") -> None:
-    text = read(page).replace(without, "")
+    text = read_page(page).replace(without, "")
     mismatches = list(runner.mismatches(text))
 
     assert 0 < text.count("```") == 2 * len(BLOCK.findall(text))
@@ -141,7 +142,7 @@ def test_examples_on_the_sample_data_have_the_shown_results(
     check_page(runner, SAMPLE_DATA)
     runner.copy_to_sql()
 
-    check_page(runner, page, without=read(SAMPLE_DATA))
+    check_page(runner, page, without=read_page(SAMPLE_DATA))
 
 
 @pytest.mark.slow
@@ -171,7 +172,7 @@ def test_each_kind_of_wrong_example_is_detected(runner: ExampleRunner, block: st
 
 
 def test_operator_table_has_the_precedence_of_the_parser() -> None:
-    section = read("reference/fql.md").partition("\n## Operators\n")[2].partition("\n### ")[0]
+    section = read_page("reference/fql.md").partition("\n## Operators\n")[2].partition("\n### ")[0]
     cells = re.findall(r"^\| ([`<].*?) \|", section, re.MULTILINE)[2:]  # Only binary operators.
     shown = [html.unescape(re.sub(r"`|</?code>", "", cell)).split(", ") for cell in cells]
 
@@ -185,6 +186,6 @@ def test_operator_table_has_the_precedence_of_the_parser() -> None:
     [("reference/fql.md", KEYWORDS), ("reference/fsl.md", RESERVED_FIELDS | ACTIONS)],
 )
 def test_references_name_every_reserved_word(page: str, names: frozenset[str]) -> None:
-    text = read(page)
+    text = read_page(page)
 
     assert [] == [name for name in sorted(names) if f"`{name}`" not in text]

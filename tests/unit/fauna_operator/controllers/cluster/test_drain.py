@@ -41,13 +41,8 @@ class NodeEnvironment(ClusterEnvironment):
     def run_kubelets(self) -> None:
         pods = [self.objects["Pod", name] for name in self.pods()]
         pending = [pod for pod in pods if not pod["spec"].get("nodeName") and not self._bind(pod)]
-        for pod in pending:
-            del self.objects["Pod", pod["metadata"]["name"]]
-        super().run_kubelets()
-        for pod in pending:
-            condition = {"type": "PodScheduled", "status": "False", "message": "no node fits"}
-            pod["status"] = {"phase": "Pending", "conditions": [condition]}
-            self.objects["Pod", pod["metadata"]["name"]] = pod
+        with self._unscheduled(pending):
+            super().run_kubelets()
 
     def node_of(self, member_id: int) -> Manifest:
         return self.objects["Node", self.objects["Pod", f"{NAME}-{member_id}"]["spec"]["nodeName"]]
