@@ -62,10 +62,10 @@ MUTATIONS = (
         test=ELEMENTS,
     ),
     Mutation(
-        name="totals of elements count both zeros of an array",
+        name="totals of equal numbers in different forms replace each other",
         file="fql/optimizer/totals.py",
-        old='in ("nan", "-0.0"):',
-        new='== "nan":',
+        old="if len(ranked) < len(groups):",
+        new="if False:",
         test=ELEMENTS,
     ),
     Mutation(

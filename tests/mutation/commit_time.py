@@ -108,7 +108,7 @@ MUTATIONS = (
         file="fql/runtime/documents.py",
         old="rt.schema.collections or rt.computing",
         new="rt.schema.collections",
-        test=f"{TESTS}::test_entry_does_not_depend_on_the_collection_of_a_reference",
+        test=f"{TESTS}::test_field_that_reads_a_reference_fails_even_if_its_collection_is_deleted",
     ),
     Mutation(
         name="collection is renamed under an index on its name",

@@ -424,6 +424,7 @@ def test_large_references_are_charged_for_before_all_are_decoded(
         "ids.map(n => T(n)?.n)",
         "ids.map(n => {\nlet d = T(n)\n[peek(d), d?.n][1]\n})",
         "ids.map(n => apply(d => d?.n, T(n)))",
+        "ids.map(n => apply(id => T(id)?.n, n))",
         "ids.map(n => getter(n)(T(n))[1])",
         "hidden(1).map(d => d?.n)",
         "ids.map(n => C.byT(T(n)).first()?.n)",
@@ -567,7 +568,8 @@ def test_time_of_a_caller_does_not_get_the_author_of_an_equal_time() -> None:
     store.data('[1, 2, 3].forEach(n => T.create({id: n, s: "s#{n}"}))')
     past = batch_data.time_of(store)
     body = f"docs => docs.prepend(at ({past}) {{ T(1) }}).map(d => d?.s)"
-    store.data('Function.byName("peek")!.update({body: body})', body=body)
+    signature = "(docs: Array<Ref<T>>) => Any"  # With it, only the time can hide a document.
+    store.data('Function.byName("peek")!.update(new)', new={"body": body, "signature": signature})
 
     found = store.data(f"peek(at ({past}) {{ [T(2), T(3)] }})", "@doc/U/6")
 

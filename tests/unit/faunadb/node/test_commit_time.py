@@ -672,3 +672,15 @@ def test_entry_does_not_depend_on_the_collection_of_a_reference(body: str) -> No
     world.data("Other.definition.delete()\nnull")
 
     world.check()
+
+
+def test_field_that_reads_a_reference_fails_even_if_its_collection_is_deleted() -> None:
+    world = World(BY_C, c="e => e.r?.n")
+    world.data('["Other", "Holder"].forEach(name => Collection.create({name: name}))')
+    world.data("Holder.create({id: 1, r: Other.create({n: 1})}).id")
+
+    for change in ("null", "Other.definition.delete()\nnull"):
+        world.data(change)
+        response = world.write("E.create(Holder(1)!.data).id", "one turn")
+
+        assert b"computed field c reads another document" in response.data, change

@@ -232,6 +232,7 @@ def test_write_that_conflicts_despite_its_reservation_gets_one_long_turn(world: 
     text = f"Shop(1)!.visited\nif (Shop(1)!.visited == true) Item(7)!.n\n{LINES % 40}"
     sent = world.send(text, 1, caller=world.user(1))
     while not sent[0]:
+        assert world.evaluations("Line") <= 3
         world.latency_s("Item(7)!.update({n: Item(7)!.n + 1}).n" if granted(world) else VISIT)
 
     assert [200] == statuses([*sent[0]])

@@ -100,7 +100,10 @@ def test_hidden_document_is_missing_and_a_readable_one_is_not(worlds, origin):
 
 def test_documents_that_another_function_has_scanned_are_missing(worlds):
     gold, _, shared = worlds
-    assert "document_not_found" == answer(gold, "titles(listed())")["code"]
+    hidden = answer(gold, "titles(listed())")
+
+    assert "gold" not in str(hidden)
+    assert "document_not_found" == hidden["code"]
     assert ["gold"] * 40 == answer(shared, "titles(listed())")
 
 

@@ -88,7 +88,8 @@ def test_comparison_is_refused_in_a_write_exactly_if_its_values_differ(store):
 )
 def test_proven_mistake_in_a_write_is_refused(store, text):
     response = run(store, text, id="7", method="delete")
-    assert "invalid_query" == response["data"].get("code"), response
+    assert 400 == response["status"], response
+    assert "invalid_query" == response["data"]["code"]
     assert "hint: " in response["summary"]
 
 
