@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from hypothesis import is_hypothesis_test, settings
 
+from faunadb.server.process.memory import GC_THRESHOLDS
 from support.effort import EFFORT, examples, sample
 from support.failures import contained_failures  # noqa: F401 - applies to every test
 
@@ -25,6 +26,7 @@ settings.register_profile(
 )
 if settings.get_current_profile_name() == "default":
     settings.load_profile("effort")
+gc.set_threshold(*GC_THRESHOLDS)  # The tests allocate as much as a member does.
 
 
 def pytest_configure() -> None:
