@@ -8,6 +8,7 @@ import pytest
 from faunadb.cache import MEMO
 from support.fql.batch_modes import begin_batches_at
 from support.fql.column_cache import cache_small_collections
+from support.system_trust import small_system_trust, unrelated_ca_file  # noqa: F401 - fixtures
 
 
 @pytest.fixture(autouse=True)
