@@ -12,7 +12,6 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("operator", "database", "clients/python")
-SOURCES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
 TASK = r"(create_task|ensure_future)\b"
 BANNED = {
     r"\bdatetime\.(now|utcnow)\(": "the Clock in faunadb.ports, which the simulator controls",
@@ -29,9 +28,15 @@ def test_top_level_folders_are_not_packages() -> None:
     assert [] == [p for p in FOLDERS if (ROOT / p / "__init__.py").exists()]
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))
-def test_module_uses_no_banned_call(path: Path) -> None:
-    assert [] == list(banned(path.read_text()))
+@pytest.mark.parametrize("folder", FOLDERS)
+def test_no_module_uses_a_banned_call(folder: str) -> None:
+    found = [
+        f"{path.relative_to(ROOT)}: {line}: {advice}"
+        for path in (ROOT / folder).rglob("*.py")
+        for line, advice in banned(path.read_text())
+    ]
+
+    assert [] == found
 
 
 @pytest.mark.parametrize("package", ["api", "node", "server"])
@@ -81,9 +86,9 @@ def test_task_group_may_create_tasks(line: str) -> None:
 
 
 def banned(text: str) -> Iterator[tuple[str, str]]:
-    for line in text.splitlines():
-        for pattern, use in BANNED.items():
-            if re.search(pattern, line):
+    for pattern, use in BANNED.items():
+        if re.search(pattern, text):
+            for line in filter(re.compile(pattern).search, text.splitlines()):
                 yield line.strip(), f"use {use}"
 
 
