@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 CONFIG = Path(__file__).parents[2] / "pyproject.toml"
 PROGRAM = """
 from typing import TypedDict
@@ -27,6 +29,7 @@ def read(status: Status) -> int:
 """
 
 
+@pytest.mark.slow
 def test_unknown_fields_are_reported_and_known_fields_keep_their_types(tmp_path: Path) -> None:
     module = tmp_path / "reader.py"
     module.write_text(PROGRAM)

@@ -3,6 +3,7 @@
 `T` has tickets, `C` their comments, `U` users, and `M` the memberships of users in organizations.
 """
 
+import functools
 import random
 from collections.abc import Callable
 
@@ -83,6 +84,13 @@ NUMBERS = ["0.0", "-0.0", "1.5", "Math.NaN", "1", "-3", "5000000000"]
 
 def empty_store() -> EngineStore:
     """Return a database with the schema, the roles and their members."""
+    store = EngineStore()
+    store.take_data_of(_original_store())
+    return store
+
+
+@functools.cache
+def _original_store() -> EngineStore:
     store = EngineStore()
     store.data(SCHEMA)
     for name, (body, _) in FUNCTIONS.items():

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
+from copy import copy
 from typing import Any
 
 from faunadb.errors import InvalidRequest
@@ -46,6 +47,13 @@ class EngineStore:
         self.now_us = self.world.now_us
         self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise, typechecked=typechecked)
         self._read: Callable[[], AbstractContextManager[Reader]] | None = None
+
+    def take_data_of(self, other: "EngineStore") -> None:
+        """Continue from the data and the time of `other`, without any of its caches."""
+        world = other.world
+        self.world = StoreHarness(copy(world.kv), world.now_us, log=list(world.log))
+        self.world.ids = copy(world.ids)
+        self.now_us = other.now_us
 
     def raise_feature_level(self, level: int = FEATURE_LEVEL) -> None:
         self.world.append(RaiseFeatureLevel(level))

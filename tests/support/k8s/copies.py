@@ -1,12 +1,28 @@
 """The copying of objects, so that a fake API server shares none with its clients."""
 
+import functools
 import pickle
-from typing import TypeVar
+from collections.abc import Callable
+from typing import ParamSpec, TypeVar
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
 def deep_copy(value: T) -> T:
     """Return what `copy.deepcopy` returns, which would take half the time of a scenario."""
     copied: T = pickle.loads(pickle.dumps(value))
+    return copied
+
+
+def built_once(build: Callable[P, T]) -> Callable[P, T]:
+    """Decorate a function so that it runs once for equal arguments, and each call gets a copy."""
+    built: dict[str, T] = {}
+
+    @functools.wraps(build)
+    def copied(*args: P.args, **kwargs: P.kwargs) -> T:
+        if (key := repr((args, kwargs))) not in built:
+            built[key] = build(*args, **kwargs)
+        return deep_copy(built[key])
+
     return copied

@@ -66,6 +66,7 @@ def test_every_kind_is_stored_with_a_status(tmp_path: Path) -> None:
     assert KINDS.keys() == {each["kind"] for each in found if each.get("status")}, REWRITE_HINT
 
 
+@pytest.mark.slow
 def test_objects_can_be_written_for_the_next_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -71,6 +71,7 @@ def test_omitted_parts_of_the_image_come_from_the_operator(
     assert expected == found.spec.image.reference
 
 
+@pytest.mark.slow
 def test_docker_writes_an_archive_for_the_architecture(monkeypatch: pytest.MonkeyPatch) -> None:
     commands: list[str] = []
     monkeypatch.setattr(release, "docker_answers", lambda: True)

@@ -149,6 +149,7 @@ def test_open_and_close_are_idempotent() -> None:
         assert (False, 3, False, 0) == asyncio.run(main(three[0].url))
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("later", [*product(["query", "open", "close", "with"], repeat=2)])
 def test_client_works_in_each_later_event_loop(later: tuple[str, ...]) -> None:
     async def use(step: str) -> None:

@@ -34,11 +34,13 @@ def url(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         finished.set()
 
 
+@pytest.mark.slow
 def test_client_abandons_a_slow_response(url: str) -> None:
     with Client(url, query_timeout=1) as client, pytest.raises(OutcomeUnknown):
         client.query("1")
 
 
+@pytest.mark.slow
 def test_async_client_abandons_a_slow_response(url: str) -> None:
     async def main() -> None:
         async with AsyncClient(url, query_timeout=1) as client:

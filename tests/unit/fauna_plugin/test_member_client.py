@@ -90,7 +90,7 @@ def running_leader(ca: pki.KeyPair, name: str, folder: Path) -> Iterator[FakeKub
     secret = {"data": {key: b64encode(value).decode() for key, value in files.items()}}
     with HTTPServer(("127.0.0.1", 0), AdminHandler) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
-        thread = threading.Thread(target=server.serve_forever)
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         yield FakeKubectl(secret, server.server_port)
         server.shutdown()

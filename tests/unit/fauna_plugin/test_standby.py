@@ -107,6 +107,7 @@ def test_failed_request_ends_the_command(kubectl: FakeKubectl, obstacle: str, me
         kubectl.run(standby.promote, "--token=t")
 
 
+@pytest.mark.slow
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("obstacle", ["", "promotion_pending"])
 def test_interrupt_at_any_moment_withdraws_the_request_or_reports_that_it_is_too_late(

@@ -238,6 +238,7 @@ def test_suspended_command_does_not_use_the_token_of_a_later_demotion(
     assert [] == writable(terminal.world)
 
 
+@pytest.mark.slow
 def test_timeout_limits_the_wait_for_the_token(terminal: Terminal) -> None:
     east = terminal.world.sites[EAST]
 

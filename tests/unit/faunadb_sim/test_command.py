@@ -20,6 +20,7 @@ def test_events_option_runs_seeds_until_target_is_reached(jobs: str) -> None:
     assert "seeds compared under two hash seeds 1, equal 1" in output
 
 
+@pytest.mark.slow
 def test_nondeterministic_seed_counts_as_failure() -> None:
     """A seed that cannot be replayed fails even if it violates no invariant."""
     summary = Summary()

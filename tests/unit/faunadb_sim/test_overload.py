@@ -207,6 +207,7 @@ def test_throughput_collapses_without_admission(
     assert goodput(calls, 7, 12) < 0.2
 
 
+@pytest.mark.slow
 @pytest.mark.sampled(1)
 @each_kind
 def test_latency_is_normal_soon_after_a_burst_with_retries(world: World, text: str) -> None:

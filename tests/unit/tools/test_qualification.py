@@ -124,6 +124,7 @@ def test_interrupted_run_continues_in_a_new_clone(
     assert (0, []) == qualify(clone)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("path", "repeated"),
     [

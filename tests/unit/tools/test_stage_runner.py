@@ -199,6 +199,7 @@ run_stages(plan, pathlib.Path("{tmp_path}"))
     assert b"" == (tmp_path / "second.log").read_bytes()
 
 
+@pytest.mark.slow
 def test_summary_shows_budgets_and_the_slowest_tests(
     skipping: Stage, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -209,6 +209,7 @@ def test_client_certificate_of_the_cluster_cannot_pose_as_a_member(
     assert (False, False) == site.accepts(server())
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("protocol", ["h2", "http/1.1"])
 @pytest.mark.parametrize("server_name", [HOST, None, MEMBER_SERVER_NAME])
 def test_protocol_is_negotiated_and_session_is_resumed(

@@ -247,6 +247,7 @@ def unschedulable(situation: str) -> Operator:
     return operator
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("situation", ["new", "resumed", "replacing", "growing"])
 def test_cluster_that_waits_for_the_scheduler_is_idle_until_a_pod_changes(situation: str) -> None:
     operator = unschedulable(situation)

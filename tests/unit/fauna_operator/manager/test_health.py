@@ -79,6 +79,7 @@ def test_health_endpoints_report_stalled_watch_and_leadership() -> None:
     ] == asyncio.run(probe())
 
 
+@pytest.mark.slow
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("limit", "value"), [("CONNECTIONS_MAX", 1), ("CONNECTION_S", 0.5), ("REQUEST_BYTES_MAX", 100)]

@@ -148,6 +148,7 @@ def test_only_the_leader_is_polled_between_idle_reconciles(
     assert [1, 1, 1, 1, 3] * 2 == counts
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("member_id", [1, 2], ids=["leader", "follower"])
 def test_isolated_member_leaves_and_rejoins_the_services_at_the_next_poll(
     env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock, member_id: int

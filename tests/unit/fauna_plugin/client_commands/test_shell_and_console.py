@@ -45,7 +45,7 @@ def member_requests(plugin: Plugin) -> Iterator[list[Object]]:
             pass
 
     with HTTPServer(("127.0.0.1", 0), Member) as server:
-        thread = threading.Thread(target=server.serve_forever)
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         plugin.put(
             port=server.server_port, **{"secret/orders-root": {"data": {"secret": "czNjcmV0"}}}

@@ -146,6 +146,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(os, name, lambda _: None)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("is_writable", [True, False])
 @pytest.mark.parametrize("seed", [*seeds(2, 15, 100), OVERLAPPING_DAMAGE])
 def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(
@@ -296,6 +297,7 @@ def test_wrong_key_is_not_treated_as_damage(
     assert "take a new backup" not in error_of(verified)
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("omitted", ["/b1/", "/b1/manifest"])
 @pytest.mark.parametrize("stale_listing", range(6))
 def test_listing_that_omits_the_backup_cannot_make_a_verification_succeed(

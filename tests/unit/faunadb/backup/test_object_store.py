@@ -105,7 +105,7 @@ def _serving(bucket: type[_Bucket], credentials: Path) -> Iterator[str]:
     (credentials / "access-key-id").write_text("old")
     (credentials / "secret-access-key").write_text("x")
     with ThreadingHTTPServer(("127.0.0.1", 0), bucket) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield f"s3://b?endpoint=http://127.0.0.1:{server.server_port}&path_style=true"
         server.shutdown()
 

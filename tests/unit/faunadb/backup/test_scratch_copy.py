@@ -17,6 +17,7 @@ from support.disk.history import History, in_memory
 from support.disk.streams import next_block, pairs_of
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("pack_bytes", [1, 500, 100_000])
 def test_copy_equals_a_state_under_writes_and_removals(
     pack_bytes: int, monkeypatch: pytest.MonkeyPatch

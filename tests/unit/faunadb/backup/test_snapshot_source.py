@@ -352,6 +352,7 @@ async def test_damaged_member_is_abandoned_for_an_intact_one(
     assert [1, 0] == [each.report_mismatch.call_count for each in (damaged, intact)]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("damaged_count", [1, 2, 3])
 async def test_backup_abandons_each_member_whose_damage_only_the_hash_shows(
     tls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, damaged_count: int
@@ -405,6 +406,7 @@ async def test_unavailable_member_is_retried(tls: Path, tmp_path: Path, progress
     assert 3 == len(member.requests)
 
 
+@pytest.mark.slow
 async def test_frozen_member_is_abandoned_for_the_next(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:

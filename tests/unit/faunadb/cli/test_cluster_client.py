@@ -66,6 +66,7 @@ def test_later_requests_avoid_a_member_only_if_it_was_at_fault(status: int, expe
     assert expected == "".join(hosts)
 
 
+@pytest.mark.slow
 def test_wait_for_retry_after_ends_with_the_patience() -> None:
     client, hosts = scripted_client([429] * 3, patience_s=1)
 

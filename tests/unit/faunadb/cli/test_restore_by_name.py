@@ -237,6 +237,7 @@ def test_verification_finds_damage_and_latest_then_avoids_it(
     assert minute(5 if kind == "part" else 3) == latest["txn_ts"]
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("how", ["flipped", "truncated"])
 @pytest.mark.parametrize("damaged", [[0], [1], [2], [1, 2]])
 def test_verified_damage_stays_known_when_the_archive_grows(

@@ -123,6 +123,7 @@ def test_unknown_transaction_is_refused_with_the_choices() -> None:
     assert "queue has no transaction orders.payment. Choose from queue.work," in result.stderr
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("members", [1, 3, 5])
 @pytest.mark.parametrize("seed", range(10))
 def test_attempts_are_sent_at_the_times_of_the_python_client(members: int, seed: int) -> None:

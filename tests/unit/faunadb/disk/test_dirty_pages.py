@@ -55,6 +55,7 @@ def test_scattered_writes_keep_few_pages_in_memory_and_stay_atomic(engine: LmdbE
     assert len(STORED + added) == engine.usage().pairs
 
 
+@pytest.mark.slow
 @pytest.mark.needs_linux
 def test_scattered_deletions_keep_few_pages_in_memory_and_can_be_aborted(
     engine: LmdbEngine,

@@ -331,6 +331,7 @@ def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> 
     assert (5000, 0) == (engine.usage().pairs, engine.reader_check())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("count", "value_bytes"), [(20_000, 400), (1000, 9000)])
 @pytest.mark.needs_linux
 def test_integrity_check_reads_each_page_of_a_scattered_file_once(

@@ -745,6 +745,7 @@ def test_count_of_long_index_range_leaves_the_event_loop(
         count_python_calls(large, 'I.byS("s1").count()')
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_distinct_terms_equal_a_scan_and_conflict_with_every_change(seed: int) -> None:
     rng, store = random.Random(seed), empty_store()

@@ -323,6 +323,7 @@ def test_long_function_of_every_kind_of_node_is_bounded(store: EngineStore, node
     assert {} == excesses(store, [bindings + in_batches, bindings + by_row])
 
 
+@pytest.mark.slow
 @with_steps
 def test_other_consumers_of_values_are_bounded(store: EngineStore, steps: int) -> None:
     expressions = [
@@ -409,6 +410,7 @@ def test_result_with_a_shared_part_moves_to_worker(store: EngineStore) -> None:
     assert {} == excesses(store, [shared("blob", 3), shared("named", 3)])
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("name", sorted(HINTED_METHODS))
 def test_performance_hint_is_bounded(store: EngineStore, name: str) -> None:
     query = request(f"{shared_set('[].toSet()', 23)}.{name}()", hints=True)

@@ -171,12 +171,13 @@ def compare_reports(seed, mode, count):
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", seeds(1, 6, 60))
 def test_reports_match_the_plain_evaluator(seed, mode):
-    columns = compare_reports(seed, mode, by_effort(100, 300))
+    columns = compare_reports(seed, mode, by_effort(50, 300))
 
     assert columns.served_total > 0
     assert mode != "tiny" or (columns.refused_total and columns.size_bytes <= TINY_BYTES)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", seeds(1, 3, 20))
 def test_queries_with_joins_and_roles_match_the_plain_evaluator(seed, mode):
@@ -210,16 +211,23 @@ def test_comparison_finds_a_wrong_kernel(monkeypatch):
 # ---------------------------------------------------------------- work
 
 
-@pytest.fixture
-def sales(monkeypatch):
-    """A store with the real sizes of batches and segments, whose cache is warm."""
-    monkeypatch.setattr(EngineStore, "cache_mode", "warm")
+@pytest.fixture(scope="module")
+def sales_data():
     store = EngineStore()
     store.data('Collection.create({name: "T", indexes: {byShop: {terms: [{field: "shop"}]}}}).name')
     store.data(
         """Set.sequence(0, 3000).forEach(n => T.create({id: n, shop: n % 2, units: n % 7,
              price: n * 0.25, city: "c#{n % 5}", at: Time.epoch(n * 1000, "seconds")}))"""
     )
+    return store
+
+
+@pytest.fixture
+def sales(monkeypatch, sales_data):
+    """A store with the real sizes of batches and segments, whose cache is warm."""
+    monkeypatch.setattr(EngineStore, "cache_mode", "warm")
+    store = EngineStore()
+    store.take_data_of(sales_data)
     for _ in range(2):
         store.data("T.where(.units > .price || .city == null || .at == null).count()")
     return store

@@ -144,6 +144,7 @@ def test_query_that_meets_its_budget_without_a_surplus_succeeds(
     assert wasteful
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("source", SOURCES)
 def test_search_that_ends_early_meets_its_budget_without_a_surplus(
     store: EngineStore, source: str

@@ -430,6 +430,7 @@ def test_long_write_that_searches_conflicts_with_each_write_that_changes_its_res
         assert host.data(search) == value(outcomes[0])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_index_that_is_built_during_writes_equals_a_ranking_without_an_index(
     monkeypatch: pytest.MonkeyPatch, seed: int

@@ -423,6 +423,7 @@ def break_dns(monkeypatch: pytest.MonkeyPatch, *, hangs: bool = False) -> None:
     monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", fail)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hangs", [False, True])
 async def test_restarted_peer_reconnects_in_both_directions_without_dns(
     folder: Path, monkeypatch: pytest.MonkeyPatch, hangs: bool
@@ -758,6 +759,7 @@ class BlackholeProxy:
         writer.transport.abort()
 
 
+@pytest.mark.slow
 async def test_transfer_to_unresponsive_member_times_out(folder: Path) -> None:
     """A node that loses power neither responds nor closes its connections."""
     sink = BlockedSink()

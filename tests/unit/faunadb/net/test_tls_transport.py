@@ -28,6 +28,7 @@ def pieces(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return hosts
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("held_bytes", [1, 10**6], ids=["last byte", "whole"])
 @pytest.mark.parametrize("context", ["api_server", "admin_server", "peer_server"])
 def test_messages_that_arrive_together_are_spread_over_iterations(

@@ -68,6 +68,7 @@ def test_index_build_takes_the_next_step_when_the_last_has_committed() -> None:
     assert "complete" == leader.data(STATUS)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("share", "pause_s"), [(1.0, 0.0), (0.5, 0.2), (0.25, 0.6)])
 def test_index_build_pauses_after_a_step_according_to_its_share(
     share: float, pause_s: float

@@ -205,7 +205,7 @@ def random_statement(rng: random.Random) -> str:
     )
 
 
-@pytest.mark.parametrize("seed", seeds(4, 30))
+@pytest.mark.parametrize("seed", seeds(2, 30))
 def test_stored_entries_equal_those_of_the_documents(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -316,6 +316,7 @@ def test_unique_checks_of_one_commit_share_a_limit(monkeypatch: pytest.MonkeyPat
     assert 200 == world.write(creation.format(2, OPENING), "worker").http_status
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("condition", ["true", "e.t >= e.from"], ids=["query", "only the commit"])
 @pytest.mark.parametrize(("character", "is_refused"), [("a", False), ("\u00e9", True)])
 def test_sort_keys_count_against_the_size_of_the_transaction(
@@ -460,6 +461,7 @@ def test_steps_at_the_commit_count_against_the_size_of_the_transaction(
     assert "Transaction exceeded limit" in response.summary
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("aggregates", ["", ', aggregates: [{kind: "count"}]'])
 def test_entries_that_only_the_commit_finds_count_against_the_size(aggregates: str) -> None:
     terms = 'terms: [{field: "c", mva: true}, {field: "n", mva: true}]'
@@ -567,6 +569,7 @@ def test_commit_of_many_documents_takes_steps_and_holds_only_writes(
     world.check()
 
 
+@pytest.mark.slow
 def test_write_overtakes_the_queued_commits_of_another_tenant() -> None:
     world = World(BY_C, c=OPEN)
     world.data('Database.create({name: "busy"}).name')

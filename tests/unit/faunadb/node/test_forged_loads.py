@@ -187,6 +187,7 @@ def test_index_of_two_collections_is_refused() -> None:
         SharedCluster().load(state | {other: changed(NOTE, name="Other")[key]})
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("lives", "expected"),
     [
@@ -283,6 +284,7 @@ def test_index_entry_with_the_commit_time_is_no_deeper_than_a_document(
     assert outcome == shared.run("Deep.create({}); 0", "bank")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("ending", [bytes(1), b"\xff" * 8], ids=["first", "last"])
 @pytest.mark.parametrize("own_versions", [1, 25])
 def test_history_removal_passes_keys_that_begin_with_another_prefix(

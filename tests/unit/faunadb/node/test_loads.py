@@ -278,6 +278,7 @@ def test_parts_are_admitted_like_writes(site: Site) -> None:
     assert site.send(Abandon("team/copy"))
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("ending", ["publication", "expiry", "abandonment", "another load"])
 def test_history_removal_skips_a_load_until_it_has_ended(site: Site, ending: str) -> None:
     backup = site.backup()
@@ -460,6 +461,7 @@ def test_audience_belongs_to_one_database(site: Site) -> None:
     assert [first] == accepted_by(site, shop)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("keeps_audiences", [None, False])
 @pytest.mark.parametrize("source", ["team/shop", "team/other"])
 @pytest.mark.parametrize("has_left", [True, False], ids=["to another cluster", "within it"])
@@ -532,6 +534,7 @@ def test_staged_provider_shows_the_audience_of_the_copy(site: Site, name: str, e
     assert copy.audience == site.run(AUDIENCE, "copy")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("ending", [None, "commit", "abandon"])
 def test_deepest_definition_that_can_be_staged_is_loaded(site: Site, ending: str | None) -> None:
     """The stored version of a staged definition has one more level than the definition."""

@@ -28,6 +28,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     return World(monkeypatch)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("share", [1, 0.25])
 @pytest.mark.parametrize(("lines", "is_user"), [(30, False), (250, False), (50, True)])
 def test_contended_write_is_evaluated_at_most_twice(
@@ -112,6 +113,7 @@ def test_small_read_waits_for_only_a_few_turns(world: World, text: str) -> None:
     assert sorted(latencies_s)[len(latencies_s) // 2] <= 0.015
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_new_shapes", [False, True])
 def test_small_write_waits_for_one_long_write(world: World, has_new_shapes: bool) -> None:
     world.latency_s(VISIT)
@@ -158,6 +160,7 @@ def test_paused_write_gets_half_of_a_saturated_member(world: World) -> None:
     assert world.cluster.now_s - began_s <= 0.3
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM % 50, INVOICE % 50], ids=["read", "write"])
 @pytest.mark.parametrize("has_new_shapes", [False, True])
 def test_small_read_does_not_wait_for_the_queued_queries_of_visitors(
@@ -354,6 +357,7 @@ def test_query_that_waits_for_a_place_ends_at_its_timeout(world: World, text: st
     assert not world.leader.state.run_queue
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM, LINES], ids=["read", "write"])
 def test_burst_is_refused_long_before_its_timeout(world: World, text: str) -> None:
     """A client that has sent a burst is busy too, and needs time to spare."""

@@ -441,6 +441,7 @@ def at_every_depth(world: World, text: str, caller: Caller = SHOP) -> Iterator[A
     assert not needs_worker
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("write", ["", "Total.create({})\n"], ids=["read", "write"])
 def test_query_can_reach_a_pause_with_any_part_of_its_stack_left(world: World, write: str) -> None:
     text = f"{write}Item.all().reverse().map(.n).toArray()"
@@ -459,6 +460,7 @@ DECODING = {
 }
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", DECODING)
 def test_overflow_in_a_decoder_moves_the_query_to_a_worker(world: World, kind: str) -> None:
     nested = "[" * 25 + "]" * 25

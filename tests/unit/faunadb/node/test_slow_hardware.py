@@ -85,6 +85,7 @@ def test_queries_succeed_and_leader_changes_only_for_a_faster_quorum(
     assert (is_slow == "100") == term(three) - before
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("delay_ticks", [15, 40, 60])
 def test_leader_is_elected_and_stays_despite_long_delays(delay_ticks: int) -> None:
     """With the longer delays, a round trip exceeds the minimum election timeout."""

@@ -131,6 +131,7 @@ def in_virtual_time(scenario: Callable[[], Awaitable[None]]) -> None:
         runner.run(scenario())
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("cost_s", [0.0001, 0.003, 0.01], ids=["light", "moderate", "saturated"])
 @pytest.mark.parametrize(("members", "connections"), [(3, 6), (3, 60), (8, 80)])

@@ -56,6 +56,7 @@ def test_completion_neither_sorts_nor_decodes_the_parts_without_the_time() -> No
     assert len(key.terms + key.values) < 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("index", "field"),
     [

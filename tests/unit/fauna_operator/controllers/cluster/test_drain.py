@@ -212,6 +212,7 @@ def test_unschedulable_successors_are_abandoned_at_a_limited_rate() -> None:
     assert READY == conditions(env)["Ready"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("replicas", "drained"), [(4, (2, 4)), (5, (2, 3))])
 def test_members_that_were_evicted_together_are_all_replaced(
     replicas: int, drained: tuple[int, int]

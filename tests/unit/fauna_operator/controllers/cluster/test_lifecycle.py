@@ -122,6 +122,7 @@ def test_hibernated_cluster_keeps_its_volumes_across_recreation_and_resumes(repl
     assert {"Hibernated", "Resumed"} == reasons & {"Hibernated", "Resumed", "QuorumLost"}
 
 
+@pytest.mark.slow
 def test_hibernation_at_any_step_of_a_replacement_reports_no_loss_and_resumes() -> None:
     replacing = ready_cluster(1, replaceMembers=[1])
     while 1 in members(replacing):

@@ -109,6 +109,7 @@ def desired(**spec: Any) -> Desired:
     return Desired.from_resource({"metadata": metadata, "spec": {"storage": {"size": "1"}, **spec}})
 
 
+@pytest.mark.slow
 def test_read_service_prefers_read_replicas_and_never_loses_its_last_pod(env: Environment) -> None:
     voters = {f"{NAME}-{member_id}" for member_id in (1, 2, 3)}
     assert voters == env.readers()

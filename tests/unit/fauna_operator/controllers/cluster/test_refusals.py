@@ -102,6 +102,7 @@ class Governed(ClusterEnvironment):
             self.settle(podDisruptionBudget={"enabled": False}, networkPolicy={"enabled": False})
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("lost", ["pod", "volume"])
 @pytest.mark.parametrize(("verb", "kind"), WRITES)
 def test_loss_is_repaired_unless_it_needs_the_refused_write(
@@ -131,6 +132,7 @@ def test_loss_is_repaired_unless_it_needs_the_refused_write(
     assert "True" == env.settle()["status"]
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize(
     ("verb", "kind", "change"),
     [
@@ -156,6 +158,7 @@ def test_refused_change_can_be_reverted(verb: str, kind: str, change: Object) ->
     assert {1, 2, 3} == env.alive()
 
 
+@pytest.mark.slow
 def test_refused_write_is_retried_once_in_each_interval_without_a_status_write() -> None:
     env = Governed("create", "Secret")
     env.settle(replicas=4)
@@ -167,6 +170,7 @@ def test_refused_write_is_retried_once_in_each_interval_without_a_status_write()
     assert (11, []) == (env.denials, env.log)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", ["Secret", PVC, "Service"])
 @pytest.mark.parametrize("error", [WebhookDown, WriteTimedOut])
 def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(
@@ -284,6 +288,7 @@ def over_quota(resource: str, requested: str, used: str, limited: str) -> str:
     )
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize(
     "refusal",

@@ -26,6 +26,7 @@ from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.writer import ResourceWriter
 from support.effort import by_effort, sample
 from support.k8s.api_faults import Crash
+from support.k8s.copies import built_once
 from support.k8s.fake_cluster import (
     NAME,
     NAMESPACE,
@@ -42,6 +43,13 @@ def new_reconciler(env: ClusterEnvironment) -> ClusterReconciler:
 
 def run(env: ClusterEnvironment) -> None:
     asyncio.run(converge(env, new_reconciler(env)))
+
+
+@built_once
+def ready_cluster(**spec: Any) -> ClusterEnvironment:
+    env = new_environment(**spec)
+    run(env)
+    return env
 
 
 def test_new_cluster_bootstraps_three_voters() -> None:
@@ -70,8 +78,7 @@ def test_identity_is_persisted_before_any_pod_is_created() -> None:
 
 
 def test_converged_cluster_causes_no_writes() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     written = len(env.log)
 
     run(env)
@@ -80,11 +87,10 @@ def test_converged_cluster_causes_no_writes() -> None:
 
 
 def test_cluster_bootstraps_once_despite_operator_crash_at_any_write() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     writes = len(env.log)
 
-    for n in sample(range(writes), 3):
+    for n in sample(range(writes), 2):
         env = new_environment()
         env.faults.crash_after = n
         with pytest.raises(Crash):
@@ -117,8 +123,7 @@ def test_operator_with_stale_resource_cannot_initialize_cluster() -> None:
 
 
 def test_cluster_bootstraps_once_despite_lost_response_at_any_write() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     writes = len(env.log)
 
     async def run_with_lost_response(n: int) -> ClusterEnvironment:
@@ -138,7 +143,7 @@ def test_cluster_bootstraps_once_despite_lost_response_at_any_write() -> None:
         await converge(env, reconciler)
         return env
 
-    for n in sample(range(writes), 3):
+    for n in sample(range(writes), 2):
         env = asyncio.run(run_with_lost_response(n))
         assert (n, 1, [1, 2, 3]) == (n, env.bootstrap_count, sorted(env.voters))
 
@@ -146,8 +151,7 @@ def test_cluster_bootstraps_once_despite_lost_response_at_any_write() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("victims", [[1], [2], [3], [1, 2], [1, 2, 3]])
 def test_deleted_pods_are_recreated_on_their_volumes(victims: list[int]) -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     before = dict(env.voters)
     for member_id in victims:
         del env.objects["Pod", f"{NAME}-{member_id}"]
@@ -161,8 +165,7 @@ def test_deleted_pods_are_recreated_on_their_volumes(victims: list[int]) -> None
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
 def test_terminated_pod_is_recreated(phase: str) -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     pod = env.objects["Pod", f"{NAME}-2"]
     pod["status"] = {"phase": phase}
 
@@ -174,8 +177,7 @@ def test_terminated_pod_is_recreated(phase: str) -> None:
 @pytest.mark.parametrize("also_wiped", [[], ["map"], ["map", "pvcs"]])
 def test_wiped_status_is_rebuilt(also_wiped: list[str]) -> None:
     """Without the ConfigMap and PVC annotations, the identity comes from the running members."""
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     before = env.objects[names.KIND, NAME].pop("status")
     if "map" in also_wiped:
         del env.objects["ConfigMap", f"{NAME}-identity"]
@@ -194,8 +196,7 @@ def test_wiped_status_is_rebuilt(also_wiped: list[str]) -> None:
 
 
 def test_identity_mismatch_blocks_all_actions() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     identity = env.objects["ConfigMap", f"{NAME}-identity"]["data"]
     identity["identity"] = identity["identity"].replace('"clusterID":"', '"clusterID":"ff')
     del env.objects["Pod", f"{NAME}-2"]
@@ -207,8 +208,7 @@ def test_identity_mismatch_blocks_all_actions() -> None:
 
 
 def test_recreated_resource_adopts_retained_volumes() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     env.put(env.objects[names.KIND, NAME] | {"status": {}})
     env.collect_garbage("uid-1")
 
@@ -220,8 +220,7 @@ def test_recreated_resource_adopts_retained_volumes() -> None:
 
 def test_member_ids_continue_after_those_of_deleted_cluster() -> None:
     """The identity ConfigMap outlives the cluster, so no member name is reused."""
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     old = env.objects[names.KIND, NAME]
     env.collect_garbage(old["metadata"]["uid"])
     for key in [k for k in env.objects if k[0] == "PersistentVolumeClaim"]:
@@ -235,8 +234,7 @@ def test_member_ids_continue_after_those_of_deleted_cluster() -> None:
 
 
 def test_paused_cluster_takes_no_action_but_updates_status() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     env.objects[names.KIND, NAME]["spec"]["paused"] = True
     del env.objects["Pod", f"{NAME}-2"]
 
@@ -250,8 +248,7 @@ def test_paused_cluster_takes_no_action_but_updates_status() -> None:
 @pytest.mark.parametrize("loss", ["deleted", "emptied"])
 def test_voter_with_lost_volume_is_swapped_for_new_member(loss: str) -> None:
     """The replacement joins as a learner under a new member ID."""
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-2"]
     if loss == "deleted":
         del env.objects["PersistentVolumeClaim", f"data-{NAME}-2"]
@@ -273,8 +270,7 @@ def test_voter_with_lost_volume_is_swapped_for_new_member(loss: str) -> None:
 def test_certificate_that_cannot_be_deleted_does_not_stop_a_replacement(
     monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     delete, reconciler = env.delete, new_reconciler(env)
 
     async def keep_secrets(kind: str, namespace: str, name: str, *args: Any, **options: Any) -> Any:
@@ -300,8 +296,7 @@ def test_certificate_that_cannot_be_deleted_does_not_stop_a_replacement(
 
 
 def test_lost_volume_is_only_reported_when_self_healing_is_disabled() -> None:
-    env = new_environment(selfHealing={"enabled": False})
-    run(env)
+    env = ready_cluster(selfHealing={"enabled": False})
     del env.objects["PersistentVolumeClaim", f"data-{NAME}-2"]
     del env.objects["Pod", f"{NAME}-2"]
 
@@ -312,8 +307,7 @@ def test_lost_volume_is_only_reported_when_self_healing_is_disabled() -> None:
 
 
 def test_loss_of_majority_is_reported_and_nothing_is_replaced() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     for member_id in (2, 3):
         del env.objects["PersistentVolumeClaim", f"data-{NAME}-{member_id}"]
         del env.objects["Pod", f"{NAME}-{member_id}"]
@@ -352,8 +346,7 @@ SHAPES = {1: (1, 0, 1), 3: (3, 0, 3), 4: (3, 1, 4), 5: (5, 0, 5), 6: (5, 1, 6), 
     "counts", [[3, 5, 3, 1, 3, 4], [5, 4, 5], [4, 6, 5], [1, 4, 1], [3, 7, 3], [6, 4, 3]]
 )
 def test_scaling_keeps_odd_number_of_voters(counts: list[int]) -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     for count in counts:
         edit_spec(env, replicas=count)
         run(env)
@@ -393,9 +386,8 @@ def test_scaling_can_be_reverted_at_any_write(before: int, after: int) -> None:
                 return False
         raise AssertionError("scaling did not finish")
 
-    converged = new_environment(replicas=before)
-    run(converged)
-    for writes in range(1, 200, by_effort(8, 1)):
+    converged = ready_cluster(replicas=before)
+    for writes in range(1, 200, by_effort(14, 1)):
         env = converged.copy()
         in_progress = asyncio.run(scale(env, writes))
         edit_spec(env, replicas=before)
@@ -446,15 +438,13 @@ def image_broken(env: ClusterEnvironment) -> None:
     edit_spec(env, image={"tag": "broken"})
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("change", [scaled, volume_lost, image_changed, image_broken])
 def test_operation_has_same_outcome_after_operator_crash_at_any_write(
     change: Callable[[ClusterEnvironment], None],
 ) -> None:
 
-    converged = new_environment(
-        updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"}
-    )
-    run(converged)
+    converged = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
 
     def run_with_crash(crash_after: int) -> ClusterEnvironment:
         env = converged.copy()
@@ -473,8 +463,7 @@ def test_operation_has_same_outcome_after_operator_crash_at_any_write(
 
 
 def test_rollout_restarts_followers_first_and_leader_last() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     env.objects[names.KIND, NAME]["spec"]["image"] = {"tag": "next"}
     before = len(env.log)
 
@@ -500,8 +489,7 @@ def images(env: ClusterEnvironment) -> list[str]:
 
 
 def test_broken_template_is_tried_on_one_member_and_rolled_back() -> None:
-    env = new_environment(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
-    run(env)
+    env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     before = len(env.log)
 
     edit_spec(env, image={"tag": "broken"})
@@ -520,8 +508,7 @@ def test_broken_template_is_tried_on_one_member_and_rolled_back() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("next_tag", ["latest", "next"])
 def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> None:
-    env = new_environment(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
-    run(env)
+    env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     edit_spec(env, image={"tag": "broken"})
     run(env)
 
@@ -533,8 +520,7 @@ def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> 
 
 
 def test_failed_template_is_retried_by_a_restart() -> None:
-    env = new_environment(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
-    run(env)
+    env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     edit_spec(env, image={"tag": "broken"})
     run(env)
     env.bad_tag = ""
@@ -546,10 +532,9 @@ def test_failed_template_is_retried_by_a_restart() -> None:
 
 
 def test_single_member_is_rolled_back_without_a_leader() -> None:
-    env = new_environment(
+    env = ready_cluster(
         replicas=1, updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"}
     )
-    run(env)
 
     edit_spec(env, image={"tag": "broken"})
     run(env)
@@ -560,8 +545,7 @@ def test_single_member_is_rolled_back_without_a_leader() -> None:
 
 @pytest.mark.slow
 def test_scaling_during_rollout_completes_both() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     edit_spec(env, image={"tag": "next"})
     reconciler = new_reconciler(env)
     for _ in range(4):
@@ -576,8 +560,7 @@ def test_scaling_during_rollout_completes_both() -> None:
 
 
 def test_api_server_outage_causes_no_writes() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     written = len(env.log)
     env.faults.refuse_reads = 50
 
@@ -592,8 +575,7 @@ def reasons(env: ClusterEnvironment) -> list[str]:
 
 @pytest.mark.slow
 def test_each_membership_change_records_one_event() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     assert ["MemberAdded", "MemberPromoted"] * 2 == reasons(env)
 
     env.events.clear()
@@ -614,8 +596,7 @@ def test_each_membership_change_records_one_event() -> None:
 
 
 def test_rollout_records_start_finish_and_pause_events() -> None:
-    env = new_environment(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
-    run(env)
+    env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     env.events.clear()
     image_changed(env)
     run(env)
@@ -630,8 +611,7 @@ def test_rollout_records_start_finish_and_pause_events() -> None:
 
 
 def test_quorum_loss_records_one_event() -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     env.events.clear()
     for member_id in (2, 3):
         del env.objects["PersistentVolumeClaim", f"data-{NAME}-{member_id}"]
@@ -671,8 +651,7 @@ def test_unsupported_version_records_one_event() -> None:
 
 @pytest.mark.parametrize("refuse_resize", [False, True])
 def test_volume_resize_succeeds_or_is_reported_without_restarts(refuse_resize: bool) -> None:
-    env = new_environment()
-    run(env)
+    env = ready_cluster()
     pods, env.refuse_resize, before = env.pods(), refuse_resize, len(env.log)
     edit_spec(env, storage={"size": "2Gi"})
 

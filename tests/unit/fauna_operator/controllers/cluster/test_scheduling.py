@@ -61,6 +61,7 @@ def test_unschedulable_new_member_is_reported(crowded: ClusterEnvironment) -> No
     assert ("AddMember", blocked_by) == operation(crowded)
 
 
+@pytest.mark.slow
 def test_rollout_proceeds_despite_unschedulable_new_member(crowded: ClusterEnvironment) -> None:
     """Each restarted member gets its node back, although the fourth pod has waited longer."""
     edit_spec(crowded, image={"tag": "next"})
@@ -72,6 +73,7 @@ def test_rollout_proceeds_despite_unschedulable_new_member(crowded: ClusterEnvir
     assert ["RolloutStarted", "RolloutFinished"] == [r for r, _ in crowded.events if "Rollout" in r]
 
 
+@pytest.mark.slow
 def test_members_keep_their_nodes_after_operator_crash_during_rollout(
     crowded: ClusterEnvironment,
 ) -> None:

@@ -89,6 +89,7 @@ def test_each_request_is_carried_out_and_changes_the_code(stages: Stages) -> Non
     assert ["Promoted", "Demoted", "Promoted", "Demoted"] == events
 
 
+@pytest.mark.slow
 def test_no_earlier_manifest_changes_the_role_or_the_data(stages: Stages) -> None:
     for position, (stage, _) in enumerate(stages):
         env = copy.deepcopy(stage)

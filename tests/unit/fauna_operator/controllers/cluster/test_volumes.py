@@ -15,7 +15,15 @@ from fauna_operator.model.names import QUARANTINED
 from fauna_operator.model.observed import Disk, Pvc
 from fauna_operator.render.backups import parse_cluster
 from fauna_plugin import output
-from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, converge, new_environment
+from support.k8s.copies import built_once
+from support.k8s.fake_cluster import (
+    NAME,
+    NAMESPACE,
+    ClusterEnvironment,
+    conditions,
+    converge,
+    new_environment,
+)
 from support.k8s.stores import CATALOG, desired_of
 
 ATTRIBUTES = "volumeAttributesClassName"
@@ -23,11 +31,18 @@ MIB = 2**20
 PVC = "PersistentVolumeClaim"
 
 
+@built_once
+def ready_cluster(**storage: Any) -> ClusterEnvironment:
+    env = new_environment(replicas=3, storage={"size": "1Gi", **storage})
+    asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
+    return env
+
+
 class Cluster:
     """A three-member cluster with 1Gi volumes whose members report the disks that a test sets."""
 
     def __init__(self, **storage: Any) -> None:
-        self.env = new_environment(replicas=3, storage={"size": "1Gi", **storage})
+        self.env = ready_cluster(**storage)
         self.report(1, 2, 3, available_mib=900)
         self.env.events.clear()
 
@@ -337,6 +352,7 @@ def test_expansion_that_waits_for_a_restart_is_reported(
     assert command in cluster.message("VolumesReady")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("limit", "corrected", "requested"),
     [("", "2Gi", "2Gi"), ("", "1Gi", "1025Mi"), ("", "512Mi", "1025Mi"), ("30Ti", "2Gi", "2Gi")],

@@ -119,6 +119,7 @@ def failed_bootstrap(failure: str, annotations: Object | None = None) -> Restore
     return env
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "correction",
     [
@@ -140,6 +141,7 @@ def test_volume_of_a_failed_bootstrap_can_be_expanded() -> None:
     assert "9Gi" == pvc["spec"]["resources"]["requests"]["storage"]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("failure", "annotations", "reason", "jobs"),
     [

@@ -12,6 +12,7 @@ from fauna_operator.model.api.cluster.status import merged
 from fauna_operator.model.objects import Object
 from support.effort import sample
 from support.k8s.api_faults import Crash
+from support.k8s.copies import built_once
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
 from support.k8s.fake_restore import (
     EXTERNAL,
@@ -34,6 +35,7 @@ def run(env: RestoreEnvironment) -> None:
     asyncio.run(converge(env, Operator(env)))
 
 
+@built_once
 def ready_cluster(**spec: Any) -> RestoreEnvironment:
     env = new_environment(**spec)
     run(env)

@@ -22,6 +22,7 @@ from fauna_operator.model.objects import ANY_LABELS, Labels, Object
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.metrics import Metrics
+from support.k8s.copies import built_once
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
 from support.k8s.fake_restore import (
     AUTO,
@@ -57,6 +58,7 @@ def tick_until(env: RestoreEnvironment, reached: Callable[[], object], ticks: in
     return asyncio.run(main())
 
 
+@built_once
 def ready_cluster(**spec: Any) -> RestoreEnvironment:
     env = new_environment(**{"replicas": 1, **spec})
     run(env)

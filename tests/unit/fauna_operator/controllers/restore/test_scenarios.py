@@ -13,6 +13,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.runtime.workqueue import ReconcileLoop
 from support.effort import by_effort, sample
 from support.k8s.api_faults import Crash
+from support.k8s.copies import built_once
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
 from support.k8s.fake_restore import (
     AUTO,
@@ -33,6 +34,7 @@ def run(env: RestoreEnvironment) -> None:
     asyncio.run(converge(env, Operator(env)))
 
 
+@built_once
 def ready_cluster(replicas: int = 3) -> RestoreEnvironment:
     env = new_environment(replicas=replicas)
     run(env)
@@ -454,6 +456,7 @@ def test_restore_has_same_outcome_after_operator_crash_at_any_write(scenario: st
         assert (n, outcome) == (n, (env.restores(), voters(env), env.current_incarnation()))
 
 
+@pytest.mark.slow
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_restore_completes_when_operator_crashes_after_every_write(scenario: str) -> None:

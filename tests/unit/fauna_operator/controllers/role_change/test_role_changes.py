@@ -249,6 +249,7 @@ def test_request_takes_effect_once_if_the_operator_dies_or_loses_the_response_af
     assert write > 5
 
 
+@pytest.mark.slow
 def test_replay_that_advances_may_take_longer_and_does_not_hold_up_scaling(starts: Starts) -> None:
     env = copy.deepcopy(starts["Failover"])
     env.promotion_obstacle = "promotion_pending"

@@ -281,6 +281,7 @@ SCENARIOS: dict[str, tuple[bool, list[Step], set[str]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", sample(SCENARIOS, 1))
 def test_invariants_hold_in_a_scenario(scenario: str) -> None:
     is_fenced, steps, events = SCENARIOS[scenario]

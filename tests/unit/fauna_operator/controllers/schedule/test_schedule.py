@@ -18,6 +18,7 @@ from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import names
 from fauna_operator.model.api.schedule import Retention
 from fauna_operator.model.api.units import iso
+from support.effort import sample
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment, backup, new_environment
 
@@ -405,7 +406,7 @@ def test_each_run_is_created_once_despite_operator_crash() -> None:
         return scenario
 
     reference = run_with_crash(-1)
-    for n in range(0, len(reference.env.log), 3):
+    for n in sample(range(0, len(reference.env.log), 3), 2):
         scenario = run_with_crash(n)
         assert (n, sorted(reference.backups())) == (n, sorted(scenario.backups()))
         assert (n, 5) == (n, len(set(scenario.created())))

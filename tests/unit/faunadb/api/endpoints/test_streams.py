@@ -164,6 +164,7 @@ def test_slow_client_overflows_without_delaying_others() -> None:
             assert len(numbers) < 60
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("seed", range(5))
 def test_reading_client_receives_every_change_of_large_transactions(seed: int) -> None:
     """Transactions of any size arrive at any time, also while the history is being listed."""

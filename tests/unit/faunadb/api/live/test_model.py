@@ -13,7 +13,7 @@ from faunadb.api.live.session import HEARTBEAT_S
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query import live as live_responses
 from faunadb.node.requests import Outcome
-from support.effort import seeds
+from support.effort import by_effort, seeds
 from support.node.cluster import Cluster, Host, query
 from support.node.live import Client, LiveCluster
 
@@ -266,7 +266,7 @@ def test_every_result_is_that_of_the_query_at_its_timestamp(
     monkeypatch.setattr(live_responses, "EXACT_READS_MAX", 4 if seed % 3 == 1 else 256)
     model = Model(seed)
 
-    for _ in range(600):
+    for _ in range(by_effort(400, 600)):
         model.act()
     model.repair()
     model.settle(3)  # for an election, the last writes and their expiry

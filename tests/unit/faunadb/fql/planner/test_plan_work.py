@@ -87,6 +87,7 @@ def scanned(store: EngineStore, text: str, who: str = "admin") -> Any:
         return store.query(text, who, commit=False, hints=False)["data"]
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("source", EVERYDAY)
 def test_everyday_condition_reads_little_more_than_its_results(
     store: EngineStore, source: str

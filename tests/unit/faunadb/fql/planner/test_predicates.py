@@ -15,7 +15,7 @@ from faunadb.fql.optimizer import predicates
 from faunadb.fql.runtime.planning import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.requests import Fql, LiveQuery, LiveResult, Query
-from support.effort import seeds
+from support.effort import by_effort, seeds
 from support.fql.column_cache import seeds_and_caches
 from support.fql.engine_store import SECOND_US, EngineStore, caller_of
 from support.fql.work import measure
@@ -337,7 +337,7 @@ def test_shared_predicates_equal_plain_evaluation(seed: int) -> None:
     rng = Random(seed)
     store, then = random_store(rng)
     single = (MEMBERSHIP + THROUGH_PROJECT + OTHERS)[seed % 4 :: 4]
-    for rule in (*single, *(random_rule(rng, 2) for _ in range(12))):
+    for rule in (*single, *(random_rule(rng, 2) for _ in range(by_effort(4, 12)))):
         set_rule(store, rule.replace("THEN", then))
         for first in (READS[:1], READS, READS):
             again = (rng.choice(first),)

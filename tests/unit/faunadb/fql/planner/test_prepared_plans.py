@@ -234,6 +234,7 @@ def test_warm_plan_serves_other_callers_values_and_times(
         assert min(grants[key] for key in product((False, True), repeat=2)) > 10, grants
 
 
+@pytest.mark.slow
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("write", range(len(OWN_WRITES)))
 def test_one_place_follows_its_values_and_the_writes_of_its_query(
@@ -327,7 +328,7 @@ def is_within(inner: ReadSet, outer: ReadSet) -> bool:
 @pytest.mark.parametrize("who", ["@role/Every", *RESTRICTED[::2]])
 def test_read_set_is_within_that_of_planning_with_the_values(store: EngineStore, who: str) -> None:
     rng = Random(0)
-    for source, read in product(SETS, READS):
+    for source, read in sample(product(SETS, READS), 61):
         text = with_values(source + read, *rng.choices(VALUES, k=2))
         reads = scan_data.evaluate(store, text, who)[1].reads
         with unprepared():

@@ -62,6 +62,7 @@ def test_count_without_its_order_equals_the_count_of_the_sorted_set(store: Engin
         assert expected == outcome(store, text, who), (who, text)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("elements_max", [1, operands.LISTED_ELEMENTS_MAX])
 def test_filter_with_a_listed_set_equals_a_scan(store: EngineStore, elements_max: int) -> None:
     teams = (

@@ -74,7 +74,7 @@ def indexes_in(plans: list[dict[str, Any]]) -> set[str]:
     return {plan["index"] for plan in plans if plan["operation"] == "index"}
 
 
-@pytest.mark.parametrize("seed", seeds(2, 10, 40))
+@pytest.mark.parametrize("seed", seeds(1, 10, 40))
 def test_plan_names_the_same_index_for_one_row_and_for_twenty(seed: int) -> None:
     rng = random.Random(seed)
     store = random_store(rng)

@@ -224,6 +224,7 @@ def test_reports_from_totals_equal_scans_of_a_column_cache(seed: int) -> None:
         run_scenario(seed, Counter())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("terms", ["mva(.tags)", ".a, mva(.tags)", "mva(.tags), mva(.b)"])
 def test_groups_of_elements_equal_plain_scans(terms: str) -> None:
     outcomes = Counter[str]()

@@ -53,6 +53,7 @@ def test_path_parses_to_expected_parts_or_errors(
     assert case.get(table, case.get("error")) == actual
 
 
+@pytest.mark.sampled(100)
 @pytest.mark.parametrize(
     ("table", "case"),
     [case for table in ("query", "type", "schema_type") for case in cases(table)],

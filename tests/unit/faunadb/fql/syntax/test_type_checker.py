@@ -93,6 +93,7 @@ SUCCESSFUL_CASES = [
 ]
 
 
+@pytest.mark.sampled(130)
 @pytest.mark.parametrize(("topic", "case"), SUCCESSFUL_CASES)
 def test_successful_specification_queries_pass_the_type_check(topic: Topic, case: Case) -> None:
     database, numbers = RealStore(), itertools.count(1)

@@ -244,6 +244,7 @@ def generated_expression(rng: Random) -> str:
     return "".join(rng.choice(parts.get(char, char)) for char in rng.choice(FORMS))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_hidden_parts_of_the_schema_change_no_response(seed: int) -> None:
     """Each expression is in a function that is never called, so only its check has an effect."""

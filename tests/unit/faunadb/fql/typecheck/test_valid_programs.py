@@ -12,7 +12,7 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.query import program_cache
 from faunadb.node.requests import Fql, Query
-from support.effort import seeds
+from support.effort import by_effort, seeds
 from support.fql.engine_store import EngineStore, caller_of
 from support.fql.typed_library import ADMIN, library
 from support.fql.typed_programs import GRAMMAR, expression
@@ -121,7 +121,9 @@ FORMS = [
 
 def test_masking_of_literals_changes_no_response(monkeypatch: pytest.MonkeyPatch) -> None:
     rng = Random(0)
-    texts = [re.sub(r"\$", lambda _: rng.choice(LITERALS), form) for form in FORMS * 40]
+    texts = [
+        re.sub(r"\$", lambda _: rng.choice(LITERALS), form) for form in FORMS * by_effort(10, 40)
+    ]
     texts += [expression(rng, kind, 2, {}) for kind in [*GRAMMAR] * 10]
 
     def outcomes() -> list[tuple[str, str]]:

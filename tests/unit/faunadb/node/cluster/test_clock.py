@@ -87,6 +87,7 @@ def test_client_timestamp_may_be_at_most_one_minute_ahead() -> None:
         check_client_timestamp(latest + 1, 2000)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
 @pytest.mark.parametrize("skewed_index", [0, 1, 2])
 def test_one_skewed_clock_does_not_affect_timestamps(skewed_index: int, skew_us: int) -> None:

@@ -379,6 +379,7 @@ def test_back_to_back_reservations_leave_half_of_the_time_to_other_writes(leader
     assert undelayed >= 30
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_overlapping_long_writes_all_commit_and_lose_no_update(seed: int) -> None:
     """There are more of them than each has attempts, and they finish in a random order."""
@@ -437,6 +438,7 @@ def test_backend_holds_up_writes_and_a_visitor_does_not(
     assert [200] == statuses([*long])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("arrivals", [2, 3, 5])
 def test_long_writes_keep_committing_when_more_arrive_than_can_get_a_turn(
     leader: Host, arrivals: int
@@ -548,6 +550,7 @@ def test_short_write_waits_for_every_reservation_that_covers_it(leader: Host) ->
     assert [200] == statuses([*waiting])
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("sample_keys", [0, reservations.SAMPLE_KEYS_MAX])
 @pytest.mark.parametrize("seed", range(8))
 def test_long_writes_with_random_overlaps_never_deadlock(

@@ -188,6 +188,7 @@ def test_work_of_any_kind_stalls_only_once(
     assert [host] == moved
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", SECRETS)
 def test_stall_moves_its_group_in_its_top_level_database(world: World, kind: str) -> None:
     paths = [("a",), ("a", "left"), ("a", "right"), ("b",)]
@@ -411,6 +412,7 @@ def test_memory_is_bounded_by_the_time_that_stalls_take() -> None:
     assert 0 == meter.moved_count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_own_thread", [True, False])
 def test_work_clock_leaves_out_garbage_collection(is_own_thread: bool) -> None:
     heap = [[n] for n in range(300_000)]

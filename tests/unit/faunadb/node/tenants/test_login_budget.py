@@ -52,6 +52,7 @@ def keeps_its_place(site: Site, host: Host, text: object, caller: Caller) -> boo
     return LOGINS == group_of(call.query.tenant.path)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("form", HONEST)
 def test_honest_login_needs_a_third_of_the_budget_with_cold_caches(
     site: Site, monkeypatch: pytest.MonkeyPatch, form: str
@@ -95,6 +96,7 @@ def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
     assert next(analysed) >= 7
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     ("role", "text", "created"),
     [

@@ -11,6 +11,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store import document_writer
 from faunadb.store.catalog import definitions, index_backfill
 from faunadb.store.indexes import entries
+from support.effort import by_effort
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
 
@@ -87,7 +88,7 @@ def test_skipping_unchanged_indexes_changes_no_error_read_or_write(
     monkeypatch.setattr(index_backfill, "STEP_VISITED_MAX", 8)
     monkeypatch.setattr(entries, "ENTRIES_PER_VERSION_MAX", ENTRIES_MAX)
     counts = Counter[str]()
-    for seed in range(20):
+    for seed in range(by_effort(4, 20)):
         rng = Random(seed)
         store = EngineStore(typechecked=False)
         expiry_s = store.now_us // SECOND_US + rng.randrange(10, 80)

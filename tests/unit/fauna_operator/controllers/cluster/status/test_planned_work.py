@@ -162,6 +162,7 @@ def miss_kubernetes(run: Run) -> None:
     run.operator.on_error(Blocked(Reason.RECONCILE_FAILED, "the API server is unavailable"))
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("miss", [miss_leader, miss_all_members, miss_kubernetes])
 @pytest.mark.parametrize("operation", by_effort(["3 to 5", "restore of 3"], list(OPERATIONS)))
 def test_missed_observation_at_any_step_reports_no_fault(
@@ -195,6 +196,7 @@ def test_idle_cluster_keeps_its_conditions_until_the_silence_lasts(replicas: int
     assert {"Unavailable", "Available/Unreachable", "QuorumLost"} == run.env.reported
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("operation", ["3 to 4", "3 to 5", "5 to 3"])
 @pytest.mark.parametrize(
     ("lost", "expected"), [({2}, "Degraded/MemberDown"), ({1, 2, 3}, "QuorumLost")]
@@ -222,6 +224,7 @@ def test_lost_read_replica_is_degraded_until_its_successor_has_joined() -> None:
         assert find_condition(run.status, "Degraded", "True")
 
 
+@pytest.mark.slow
 def test_loss_of_the_restored_volume_is_reported_at_any_step() -> None:
     run = restore(3)
     run.until(lambda: run.env.current_incarnation() == 2)
@@ -242,6 +245,7 @@ def test_downtime_of_a_restore_names_the_restore() -> None:
     assert "stopped the members for the FaunaRestore back" in message
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("order", list(permutations([1, 2, 3])), ids=str)
 def test_members_may_stop_for_a_restore_in_any_order(order: tuple[int, ...]) -> None:
     run = restore(3)
@@ -273,6 +277,7 @@ def test_failed_restore_is_reported() -> None:
     assert {"RestoreFailed", "QuorumLost"} <= run.env.reported
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("operation", "pods", "expected"),
     [
