@@ -55,6 +55,7 @@ OPTIONS = [
     *("-q", "-p", "no:cacheprovider"),
     # Only the type of an exception matters, and most of a run's time is its startup.
     *("--assert=plain", "--tb=line", "--disable-plugin-autoload", "-p", "_hypothesis_pytestplugin"),
+    "--basetemp=tmp",  # in the slot, because concurrent runs collide when they clean a shared one
     "--hypothesis-seed=1",  # generate the same examples in every run
 ]
 
