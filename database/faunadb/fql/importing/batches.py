@@ -14,7 +14,6 @@ Note: a deleted collection leaves its credentials stored. Its ID is never used a
 never become valid, and an imported credential replaces such an orphan.
 """
 
-import hashlib
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -37,6 +36,7 @@ from faunadb.fql.importing.messages import (
     NoteKind,
     Notes,
 )
+from faunadb.fql.importing.receipts import RECEIPTS, put_receipt, receipt_id
 from faunadb.fql.importing.records import Record, RecordDecoder
 from faunadb.fql.importing.schema import collection_shapes
 from faunadb.fql.runtime.documents import find_definition
@@ -50,17 +50,14 @@ from faunadb.model.schema import (
     Document,
     IndexDefinition,
     IndexStatus,
-    SystemCollection,
 )
 from faunadb.model.value_codec import encode_value
 from faunadb.model.values import Fields, Ref, Time, nested_values
 from faunadb.text import MESSAGE
 
-RECEIPT_DAYS = 30
 WRITTEN_BYTES_MAX = 2 * 1024 * 1024  # A batch ends with the record that exceeds this.
 MISSING_COLLECTIONS_MAX = 100  # per response
 REASON_CHARACTERS_MAX = 400
-_RECEIPTS = SystemCollection.IMPORT_RECEIPT
 
 
 class ImportView(View, Protocol):
@@ -101,8 +98,8 @@ def import_batch(
             "invalid_request", f"The collection {batch.collection[:80]!r} does not exist."
         )
     _require_built_constraints(definition)
-    receipt_id = _receipt_id(definition, [batch.key, batch.origin], lines)
-    receipt = view.get(_RECEIPTS, receipt_id)
+    batch_id = receipt_id(definition, [batch.key, batch.origin], lines)
+    receipt = view.get(RECEIPTS, batch_id)
     result = BatchResult() if receipt is None else _stored_result(receipt)
     rejected = list(result.rejects)
     writer = _BatchWriter(rt, view, definition, batch, result)
@@ -120,7 +117,7 @@ def import_batch(
     if batch.file and writer.has_generated_ids:
         _require_unchanged_file(view, definition, batch)
     if receipt is None or list(result.rejects) != rejected:
-        _put_receipt(view, definition, receipt_id, {"result": msgspec.msgpack.encode(result)})
+        put_receipt(view, definition, batch_id, {"result": msgspec.msgpack.encode(result)})
     result.duplicates = sorted(writer.duplicates)
     return result
 
@@ -149,23 +146,11 @@ def _staged_constraints(coll: CollectionDefinition) -> tuple[IndexDefinition, ..
 
 def _require_unchanged_file(view: View, coll: CollectionDefinition, batch: BatchImport) -> None:
     """Record the digest of the batch's file, or raise `QueryError` if another one is recorded."""
-    receipt_id = _receipt_id(coll, [batch.file], ())
-    if (receipt := view.get(_RECEIPTS, receipt_id)) is None:
-        _put_receipt(view, coll, receipt_id, {"digest": batch.digest})
+    file_id = receipt_id(coll, [batch.file], ())
+    if (receipt := view.get(RECEIPTS, file_id)) is None:
+        put_receipt(view, coll, file_id, {"digest": batch.digest})
     elif receipt.data["digest"] != batch.digest:
         raise QueryError(FILE_CHANGED, "Rows without IDs were imported from another version.")
-
-
-def _put_receipt(view: View, coll: CollectionDefinition, receipt_id: int, fields: Fields) -> None:
-    ttl = Time.from_micros(view.snapshot_ts + RECEIPT_DAYS * 86_400_000_000)
-    view.catalog.put_definition(_RECEIPTS, receipt_id, {"name": coll.name, **fields, "ttl": ttl})
-
-
-def _receipt_id(coll: CollectionDefinition, names: list[str], lines: Sequence[bytes]) -> int:
-    """Hash a batch or a file name. A collection that was created again has another ID."""
-    header = msgspec.json.encode([coll.id, *names])
-    digest = hashlib.sha256(b"\n".join([header, *lines])).digest()
-    return int.from_bytes(digest[:8]) >> 1
 
 
 def _stored_result(receipt: Document) -> BatchResult:
