@@ -8,8 +8,9 @@ batches, which is how the server recognizes those that it has already applied.
 
 import posixpath
 import re
+from bisect import bisect_left
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -89,6 +90,7 @@ class _Batch:
     """Records to send, records that are already rejected, and the bytes read when they end."""
 
     data: DataFile
+    accepted: Sequence[int]  # the IDs that earlier imports of the file have accepted, ascending
     first: int  # the number of records that earlier batches of the file have sent
     lines: list[Line]
     unusable: list[Line]
@@ -298,7 +300,7 @@ class _Loader:
             pool = ThreadPoolExecutor(1 if self._options.dry_run else self._options.concurrency)
             stack.callback(pool.shutdown, cancel_futures=True)
             try:
-                for batch in _batches(self._source.data, self._report.warnings):
+                for batch in _batches(self._source.data, self._accepted, self._report.warnings):
                     # A credential is sent only when the outcome of every document is known.
                     is_credential = batch.data.collection == CREDENTIALS
                     while (
@@ -313,6 +315,14 @@ class _Loader:
             except BaseException:
                 self._target.stop()
                 raise
+
+    def _series(self, data: DataFile) -> str:
+        return f"{self._options.import_id}/{data.stem}"
+
+    def _accepted(self, data: DataFile) -> Sequence[int]:
+        if self._options.dry_run or not self._schema.can_convert:
+            return ()
+        return self._target.accepted_ids(data.collection, self._series(data))
 
     def _finish(self, batch: _Batch, future: Future[_Outcomes], progress: ProgressLine) -> None:
         rejected = list(batch.unusable)
@@ -368,6 +378,7 @@ class _Loader:
             reading.columns,
             file=f"{import_id}/{data.file.name}" if data.digest else "",
             digest=data.digest and data.digest + variant + reading.variant,
+            series=self._series(data),
             types=types,
             has_hashed_ids=data.format.kind == "mongodb",
             missing=frozenset(choices.missing),
@@ -384,6 +395,8 @@ class _Loader:
         sent = 0
         while lines := batch.lines[sent:]:
             header = self._header(data, batch.first + sent)
+            if batch.accepted:
+                header = msgspec.structs.replace(header, accepted=_ids_among(batch.accepted, lines))
             if data.collection == CREDENTIALS:
                 rejected = self._rejected_in(lines)
                 header = msgspec.structs.replace(header, rejected_documents=rejected)
@@ -429,9 +442,20 @@ class _Loader:
             self._later_schemas.append(self._schema)
 
 
-def _batches(files: Sequence[DataFile], warnings: list[str]) -> Iterator[_Batch]:
+def _ids_among(ascending: Sequence[int], lines: Sequence[Line]) -> frozenset[int]:
+    ids = (each for line in lines if (each := exported_id(line.text)) is not None)
+    last = len(ascending) - 1
+    return frozenset(
+        each for each in ids if ascending[bisect_left(ascending, each, hi=last)] == each
+    )
+
+
+def _batches(
+    files: Sequence[DataFile], accepted_of: Callable[[DataFile], Sequence[int]], warnings: list[str]
+) -> Iterator[_Batch]:
     done_bytes = 0
     for data in files:
+        accepted = accepted_of(data)
         reader = RecordReader(data.file, data.format, data.collection)
         first = size_bytes = 0
         lines: list[Line] = []
@@ -441,7 +465,7 @@ def _batches(files: Sequence[DataFile], warnings: list[str]) -> Iterator[_Batch]
                 size_bytes += len(line.text)
                 is_full = size_bytes > BATCH_BYTES_MAX or len(lines) + len(unusable) == RECORDS_MAX
                 if is_full and (lines or unusable):
-                    yield _Batch(data, first, lines, unusable, done_bytes + offset())
+                    yield _Batch(data, accepted, first, lines, unusable, done_bytes + offset())
                     first = first + len(lines)
                     size_bytes = len(line.text)
                     lines = []
@@ -452,7 +476,7 @@ def _batches(files: Sequence[DataFile], warnings: list[str]) -> Iterator[_Batch]
                     (unusable if line.problem else lines).append(line)
         warnings += _file_warnings(data, reader, is_empty=not (lines or unusable))
         done_bytes += data.file.size_bytes
-        yield _Batch(data, first, lines, unusable, done_bytes)
+        yield _Batch(data, accepted, first, lines, unusable, done_bytes)
 
 
 def _file_warnings(data: DataFile, reader: RecordReader, *, is_empty: bool) -> Iterator[str]:

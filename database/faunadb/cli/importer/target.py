@@ -4,8 +4,10 @@ Every request is safe to repeat: a schema import only adds what is missing, and 
 recognizes a batch that it has already applied.
 """
 
+from array import array
 from collections.abc import Sequence
 from contextlib import suppress
+from heapq import merge
 
 import msgspec
 
@@ -16,6 +18,8 @@ from faunadb.fql.importing.messages import (
     CONSTRAINT_BUILDING,
     CREDENTIALS,
     PATH,
+    AcceptedIds,
+    AcceptedPage,
     BatchImport,
     BatchResult,
     ConvertedImport,
@@ -51,6 +55,17 @@ class Target(ClusterClient):
 
     def import_schema(self, request: SchemaImport) -> SchemaResult:
         return self.post_json(PATH, msgspec.json.encode(request), SchemaResult)
+
+    def accepted_ids(self, collection: str, series: str) -> Sequence[int]:
+        """Return the IDs that earlier batches of a series have accepted, in ascending order."""
+        pages = []
+        start: int | None = 0
+        while start is not None:
+            request = msgspec.json.encode(AcceptedIds(collection, series, start))
+            page = self.post_json(PATH, request, AcceptedPage)
+            pages.append(array("q", sorted(page.ids)))
+            start = page.next_start
+        return array("q", merge(*pages))
 
     def import_batch(self, batch: BatchImport, lines: Sequence[bytes]) -> BatchResult:
         body = b"\n".join([msgspec.json.encode(batch), *lines])

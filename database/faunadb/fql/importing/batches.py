@@ -25,6 +25,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.documents import writes
 from faunadb.fql.documents.identities import delete_secrets, has_secrets
 from faunadb.fql.fsl.index_text import index_text
+from faunadb.fql.importing.accepted_ids import add_accepted
 from faunadb.fql.importing.messages import (
     CONSTRAINT_BUILDING,
     CREDENTIALS,
@@ -91,12 +92,7 @@ def import_batch(
 
     The caller must discard the writes if the result has `missing_collections`.
     """
-    found = schema.CREDENTIALS if batch.collection == CREDENTIALS else None
-    definition = found or rt.schema.names.get(batch.collection)
-    if not isinstance(definition, CollectionDefinition):
-        raise QueryError(
-            "invalid_request", f"The collection {batch.collection[:80]!r} does not exist."
-        )
+    definition = target_collection(rt, batch.collection)
     _require_built_constraints(definition)
     batch_id = receipt_id(definition, [batch.key, batch.origin], lines)
     receipt = view.get(RECEIPTS, batch_id)
@@ -118,8 +114,18 @@ def import_batch(
         _require_unchanged_file(view, definition, batch)
     if receipt is None or list(result.rejects) != rejected:
         put_receipt(view, definition, batch_id, {"result": msgspec.msgpack.encode(result)})
+    if batch.series and (ids := sorted(writer.accepted_ids - batch.accepted)):
+        add_accepted(view, definition, batch.series, batch_id, ids)
     result.duplicates = sorted(writer.duplicates)
     return result
+
+
+def target_collection(rt: Runtime, name: str) -> CollectionDefinition:
+    """Return the collection that a request names. Raises `QueryError` if there is none."""
+    found = schema.CREDENTIALS if name == CREDENTIALS else rt.schema.names.get(name)
+    if not isinstance(found, CollectionDefinition):
+        raise QueryError("invalid_request", f"The collection {name[:80]!r} does not exist.")
+    return found
 
 
 def _require_built_constraints(coll: CollectionDefinition) -> None:
@@ -177,6 +183,7 @@ class _BatchWriter:
         self._view = view
         self._definition = definition
         self._result = result
+        self._accepted_before = batch.accepted
         self._is_credential = definition is schema.CREDENTIALS
         # Asked after a write, this would make the view keep its writes sorted.
         self._may_have_secrets = not self._is_credential and has_secrets(rt)
@@ -186,6 +193,7 @@ class _BatchWriter:
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
+        self.accepted_ids = set[int]()
         self.duplicates = set[Duplicate]()
 
     def add(self, position: int, line: bytes) -> None:
@@ -203,12 +211,15 @@ class _BatchWriter:
             record = self.decoder.decode(line)
         except InvalidRecord:
             return  # The schema has changed, or a credential's document is reported as rejected.
-        if record.id is None or not record.is_exported or self._has_expired(record):
+        may_have_expired = not record.is_exported and self._default_ttl is not None
+        if record.id is None or may_have_expired or self._has_expired(record):
             return
         result = self._result
         existing = self._find(record.id)
         if existing is None:
             result.deleted += 1
+        elif not record.is_exported:
+            return
         elif not self._is_credential:
             result.dangling += self._has_lost_reference(existing, record)
             self._find_duplicates(existing)
@@ -260,12 +271,18 @@ class _BatchWriter:
                 result.dangling += has_lost_reference
                 _require_same(existing, record)
                 result.existing += 1
+                self.accepted_ids.add(record.id)
                 if record.is_exported:
                     self._find_duplicates(existing)
                 return
         if self._has_expired(record):
             result.expired += 1
             self.notes.add(NoteKind.EXPIRED)
+            return
+        if record.id in self._accepted_before and self._find(record.id) is None:
+            result.imported += 1
+            result.repeated += 1
+            result.deleted += 1
             return
         doc_id = view.free_id(coll) if record.id is None else record.id
         try:
@@ -278,7 +295,10 @@ class _BatchWriter:
             delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=record.is_exported)
         if self._staged_constraints and (written := view.get(coll, doc_id)):
             self._find_duplicates(written)  # They refuse no write until the schema is committed.
-        self.has_generated_ids |= record.id is None
+        if record.id is None:
+            self.has_generated_ids = True
+        else:
+            self.accepted_ids.add(doc_id)
         result.imported += 1
         if ttl is not None:
             expiry_us = min(ttl.micros, 2**63 - 1)

@@ -7,8 +7,15 @@ therefore replicated, limited and audited like any others.
 import msgspec
 
 from faunadb.errors import InvalidRequest, QueryError
-from faunadb.fql.importing.batches import ImportView, import_batch
-from faunadb.fql.importing.messages import RECORDS_MAX, BatchImport, ConvertedImport, SchemaImport
+from faunadb.fql.importing.accepted_ids import accepted_page
+from faunadb.fql.importing.batches import ImportView, import_batch, target_collection
+from faunadb.fql.importing.messages import (
+    RECORDS_MAX,
+    AcceptedIds,
+    BatchImport,
+    ConvertedImport,
+    SchemaImport,
+)
 from faunadb.fql.importing.schema import import_schema
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.context import Context
@@ -17,9 +24,8 @@ from faunadb.fql.schema_api.endpoints import schema_error_message
 
 # A response with this status is successful, but its writes are discarded like those of an error.
 NOT_APPLIED = 202
-_header_decoder: msgspec.json.Decoder[SchemaImport | BatchImport] = msgspec.json.Decoder(
-    SchemaImport | BatchImport | ConvertedImport
-)
+_Header = SchemaImport | AcceptedIds | BatchImport | ConvertedImport
+_header_decoder: msgspec.json.Decoder[_Header] = msgspec.json.Decoder(_Header)
 
 
 def handle_import(
@@ -35,6 +41,9 @@ def handle_import(
         if isinstance(request, SchemaImport):
             status = NOT_APPLIED if request.dry_run else 200
             return status, msgspec.json.encode(import_schema(rt, request))
+        if isinstance(request, AcceptedIds):
+            coll = target_collection(rt, request.collection)
+            return 200, msgspec.json.encode(accepted_page(view, coll, request))
         result = import_batch(rt, view, request, lines)
         return NOT_APPLIED if result.missing_collections else 200, msgspec.json.encode(result)
     except (InvalidRequest, QueryError) as error:
@@ -42,7 +51,7 @@ def handle_import(
         return error.http_status, msgspec.json.encode({"code": error.code, "message": message})
 
 
-def _parse(body: bytes) -> tuple[SchemaImport | BatchImport, list[bytes]]:
+def _parse(body: bytes) -> tuple[_Header, list[bytes]]:
     header, *lines = body.removesuffix(b"\n").split(b"\n", RECORDS_MAX + 1)
     if len(lines) > RECORDS_MAX:
         raise InvalidRequest(f"A batch is limited to {RECORDS_MAX} records. Split it.")

@@ -1,7 +1,7 @@
 """The requests and responses of `/import/1`, which the server and `faunadb import` share.
 
-A request body is JSON Lines. Its first line is a `SchemaImport` or a `BatchImport`. Each further
-line of a batch is one record, and the position of a record counts those lines from 0.
+A request body is JSON Lines. Its first line is a `SchemaImport`, an `AcceptedIds` or a
+`BatchImport`. Each further line of a batch is one record, whose position counts those lines from 0.
 """
 
 from enum import StrEnum
@@ -45,12 +45,29 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     dry_run: bool = False
 
 
+class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):
+    """A request for the IDs of the records that the batches with this `series` have accepted."""
+
+    collection: str
+    series: str
+    start: int = 0
+
+
+class AcceptedPage(msgspec.Struct, frozen=True):
+    """The response to `AcceptedIds`. `next_start` is None on the last page."""
+
+    ids: list[int]
+    next_start: int | None
+
+
 class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="documents"):
     """The header of a batch. The same `key`, collection and records are applied only once.
 
     - `columns` has the type to assume for each CSV column that the schema does not declare.
     - `file` and `digest` identify a file of plain rows and its content. Once a row has received a
       generated ID, such rows are refused for the same `file` with another `digest`.
+    - `series` identifies all versions of a file. `accepted` are the IDs in this batch that the
+      series has accepted before. Their documents are not written again if they have been deleted.
     - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another
       document may have the ID.
     - `types` has the type to convert each field to, by a path such as `a.b`. With `has_hashed_ids`,
@@ -66,6 +83,8 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     columns: dict[str, ColumnType] = {}
     file: str = ""
     digest: str = ""
+    series: str = ""
+    accepted: frozenset[int] = frozenset()
     rejected_documents: dict[str, frozenset[int]] = {}
     types: Annotated[dict[str, str], msgspec.Meta(max_length=TYPES_MAX)] = {}
     has_hashed_ids: bool = False
@@ -152,7 +171,7 @@ class CollectionShape(msgspec.Struct, frozen=True):
 class SchemaResult(msgspec.Struct, frozen=True):
     """The number of definitions that were created, and every collection by name and alias.
 
-    `can_convert` is whether the member accepts a `ConvertedImport`.
+    `can_convert` is whether the member accepts a `ConvertedImport` and an `AcceptedIds`.
     """
 
     created: int
@@ -177,7 +196,7 @@ class BatchResult(msgspec.Struct):
     - `rejects` has the reason for each rejected position.
     - `missing_collections` are named by references. If there are any, nothing was consumed, and the
       client must create them and send the batch again.
-    - `deleted` exported documents existed after an earlier request with this batch, and are gone.
+    - `deleted` documents existed after an earlier import, and are gone. They count as `repeated`.
     - `dangling` documents exist, but refer to a deleted collection where their record does not.
     - `duplicates` involve the documents of this batch, and exist now. A receipt stores None.
     """

@@ -59,12 +59,13 @@ def exported_collection(json: object) -> str | None:
 
 
 def exported_id(line: bytes) -> int | None:
-    """Return the ID of the document on a line, or None if that cannot be read."""
+    """Return the ID of the document or the row on a line, or None if that cannot be read."""
     try:
         json = _unwrapped(decode_json(line))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
-    return parse_id(json.get("id")) if type(json) is dict else None
+    value = json.get("id") if type(json) is dict else None
+    return _row_id(value_text(value).strip()) if (found := parse_id(value)) is None else found
 
 
 def _unwrapped(json: Any) -> Any:

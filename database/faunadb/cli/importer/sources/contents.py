@@ -61,6 +61,11 @@ class DataFile:
     format: Format
     digest: str = ""
 
+    @property
+    def stem(self) -> str:
+        """The part of the name that stays the same when the file is unpacked and corrected."""
+        return _stem(self.file)
+
 
 @dataclass
 class Source:

@@ -131,6 +131,44 @@ def test_verification_notices_missing_documents_and_a_new_id_loads_them_again(im
     assert ["A", "3", "1", "2", "0", "0", "3"] == again.stdout.splitlines()[1].split()
 
 
+ROW_FORMATS = {
+    "export": ("A.jsonl", "", lambda n: json.dumps(tagged("A", n, n={"@int": str(n)}))),
+    "MongoDB": ("A.json", "", lambda n: json.dumps({"_id": f"key {n}", "n": n})),
+    "CSV": ("A.csv", "id,n\n", lambda n: f"{n}.0,{n}"),
+    "JSON": ("A.jsonl", "", lambda n: json.dumps({"id": n, "n": n})),
+}
+
+
+@pytest.mark.sampled(4)
+@pytest.mark.usefixtures("small_batches")
+@pytest.mark.parametrize("correction", ["in place", "removed", "sorted"])
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize("form", ROW_FORMATS)
+def test_corrected_file_does_not_bring_back_deleted_documents(
+    importer, folder, monkeypatch, *, form, is_stopped, correction
+):
+    monkeypatch.setattr("faunadb.fql.importing.accepted_ids.LISTS_PER_PAGE", 2)
+    name, header, line = ROW_FORMATS[form]
+    options = ["--collection", "A"] * (form in ("CSV", "JSON"))
+    lines = [*map(line, range(20))]
+    packed = folder / f"{name}.gz"
+    packed.write_bytes(gzip.compress((header + "\n".join([*lines[:2], "x", *lines[3:]])).encode()))
+    if is_stopped:
+        importer.after_batch = lambda n: httpx.Response(503, json=UNAVAILABLE) if n == 3 else None
+    importer.run(packed, *options, "--retry-for=0", "--concurrency=1", status=3 - 2 * is_stopped)
+    importer.store.data("A.where(.n == 1 || .n == 4 || .n == 7).forEach(.delete())")
+    kept = {"in place": range(20), "removed": [0, 1, *range(3, 20)], "sorted": range(19, -1, -1)}
+    (folder / name).write_text(header + "\n".join(map(line, kept[correction])))
+
+    for _ in range(2):
+        result = importer.run(folder / name, *options, status=3)
+
+        assert sorted({*kept[correction]} - {1, 4, 7}) == numbers(importer)
+        assert "stay deleted" in result.stdout
+    importer.run(folder / name, *options, "--import-id=again")
+    assert sorted(kept[correction]) == numbers(importer)
+
+
 def test_collection_that_was_deleted_is_imported_again(importer, folder):
     source = write_csv(folder, 3)
     importer.run(*source)

@@ -154,6 +154,15 @@ def test_live_identity_keeps_its_credential(importer, shop, import_id, change, s
     assert before == shop.data("Credential.all() { id, ts, document }")
 
 
+def test_corrected_export_does_not_bring_back_a_deleted_password(importer, folder, shop):
+    shop.data("Credential.all().forEach(.delete())")
+    credential = tagged("Credential", 7, document=ref("Customer", 1), hashed_password=BCRYPT_HASH)
+
+    importer.run(write_export(folder, {"Credential": [credential | {"data": {}}]}), status=3)
+
+    assert 0 == shop.data("Credential.all().count()")
+
+
 def test_new_documents_do_not_hide_one_that_stays_deleted(importer, folder, shop):
     shop.data("Order('1')!.delete(); Order.create({}).id")
 
