@@ -7,8 +7,8 @@
 4. Verify the upload as requested, by reading every part back or by a trial restore.
 5. Write manifest.json, which is the commit point.
 
-A backup that has a manifest is complete and is never rewritten. Repeating the command only verifies
-it. A backup without a manifest is started again.
+A backup that has a manifest is complete and is never rewritten. Repeating the command fails, or
+only verifies it if `allow_existing` is set. A backup without a manifest is started again.
 
 Invariants: only one part is held in memory at a time. This code never runs inside a member.
 
@@ -82,6 +82,10 @@ from faunadb.store.replicated.metadata import StateMetadata
 Verify = Literal["none", "checksum", "restore"]
 
 
+class BackupExists(Exception):
+    """The ID belongs to a complete backup with the snapshot of another run."""
+
+
 class SnapshotSource(Protocol):
     """A provider of cluster snapshots. Implemented by `snapshot_source.MemberSnapshotSource`."""
 
@@ -109,6 +113,7 @@ class BackupOptions:
     cluster: str = ""  # the name under which the catalog lists the backup
     retention: Retention | None = None
     keep: bool = False
+    allow_existing: bool = False
 
 
 @dataclass(frozen=True)
@@ -121,14 +126,19 @@ class BackupContext:
 
 
 def make_backup(options: BackupOptions, context: BackupContext) -> Manifest:
-    """Create a backup, or verify it if it already exists, and return its manifest.
+    """Create a backup, or verify an existing one if that is allowed, and return its manifest.
 
-    Raises `Corrupt`, `StoreFailed`, OSError or an error of `SnapshotSource.fetch`.
+    Raises `BackupExists`, `Corrupt`, `StoreFailed`, OSError or an error of `SnapshotSource.fetch`.
     """
     manifest, is_new = _find_or_make(options, context)
     with suppress(StoreFailed):  # The backup is complete, even if the store forbids deletions.
         if removed := discard_unused_parts(context.objects, manifest):
             context.progress.stage("partial_backup_removed", objects_removed=removed)
+    if not (is_new or options.allow_existing):
+        raise BackupExists(
+            f"the backup {options.backup_id} exists with the data of {manifest.created}, so no "
+            "new backup was stored; pass another --backup-id, or --allow-existing to accept it"
+        )
     if not is_new:
         context.progress.stage(
             "backup_exists", backup_id=options.backup_id, created=manifest.created

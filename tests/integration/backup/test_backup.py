@@ -303,7 +303,8 @@ def test_killed_backup_is_complete_or_absent_and_can_be_retried(
             process.send_signal(signal.SIGKILL)
             process.wait()
         assert_complete_or_absent()
-    backup, retried = (parse_result(run_program(*args)) for _ in range(2))
+    backup, retried = (parse_result(run_program(*args, "--allow-existing")) for _ in range(2))
+    assert (REFUSED, "backup_exists") == parse_failure(run_program(*args, check=False))[:2]
     del backup["measurements"], retried["measurements"]  # Each run measures its own verification.
     assert backup == retried, "a retry returns the existing backup"
 

@@ -232,6 +232,14 @@ def backup() -> None:
     "run_s, keep_last and max_age_s. Without it, the backup never expires.",
 )
 @click.option("--keep", is_flag=True, help="Mark the backup as kept, as `backup keep` does.")
+@click.option(
+    "--allow-existing",
+    is_flag=True,
+    envvar="FAUNADB_ALLOW_EXISTING_BACKUP",
+    show_envvar=True,
+    help="If the ID has a complete backup, verify and report that one instead of failing. Use it "
+    "for automatic retries.",
+)
 @json_only_option
 def create(**options: Any) -> None:
     """Back up a running cluster to an object store."""

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from faunadb.backup import manifest, retention, verify
 from faunadb.backup.catalog import catalog_of
-from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
+from faunadb.backup.create import BackupContext, BackupExists, BackupOptions, Verify, make_backup
 from faunadb.backup.role_records import mark_moved
 from faunadb.backup.snapshot_source import MemberSnapshotSource
 from faunadb.backup.storage_classes import PartSampler
@@ -70,6 +70,7 @@ def run_backup(values: Values) -> None:
             cluster=options.cluster_name,
             retention=options.retention,
             keep=options.keep,
+            allow_existing=options.allow_existing,
         )
         ids = options.cluster_id, options.backup_id
         is_retry = until_s is not None and verify.find_manifest(context.objects, *ids) is not None
@@ -82,7 +83,10 @@ def run_backup(values: Values) -> None:
         verification = Verification(context, ids[0], options.scratch_dir, uses_markers=True)
         return _measured(_check_archive(result, verification, until_s - time.time()), context)
 
-    run_command("backup", options, work)
+    try:
+        run_command("backup", options, work)
+    except BackupExists as error:
+        fail(1, "backup_exists", str(error), is_permanent=True)
 
 
 def _measured(result: BackupResult, context: BackupContext) -> BackupResult:

@@ -74,6 +74,7 @@ class CreateSettings(BackupSettings, ConnectionSettings):
     verify_archive_until_us: int | None
     retention: Retention | None
     keep: bool
+    allow_existing: bool
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,7 +6,7 @@ modified.
 
 import json
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from random import Random
 from threading import Semaphore
@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from faunadb.backup.archive_format import TargetUnreachable
-from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
+from faunadb.backup.create import BackupContext, BackupExists, BackupOptions, Verify, make_backup
 from faunadb.backup.manifest import COMPARED, Manifest, Retention
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore_point import RestoreQuery, select
@@ -87,6 +87,7 @@ def options(
             "scratch_dir": scratch,
             "source": FileSnapshotSource(copy, RECORD),
             "part_bytes": PART_BYTES,
+            "allow_existing": True,
             **overrides,
         }
     )
@@ -168,6 +169,27 @@ def test_backup_killed_at_any_write_is_completed_by_retry(copy: Path, tmp_path: 
             read_back(objects, manifest, no_progress())
             assert RECORD.state_hash.hex() == result.state_hash
     assert not killed, "the loop did not reach the last write"
+
+
+def test_snapshot_of_an_earlier_run_is_not_reported_as_new(copy: Path, tmp_path: Path) -> None:
+    """A run that was killed after its proposal decides the manifest of the next one."""
+    outcomes = set()
+    for number in range(1, 7):
+        root = tmp_path / str(number)
+        with suppress(Killed):
+            make_backup(
+                options(copy, tmp_path, cluster="earlier"),
+                context(CrashingObjectStore(root, number, after=True), 1),
+            )
+        objects = FolderObjectStore(root)
+        try:
+            make_backup(options(copy, tmp_path, allow_existing=False), context(objects, 2))
+            is_refused = False
+        except BackupExists:
+            is_refused = True
+        assert is_refused == (find_manifest(objects, CLUSTER_ID, "b1").cluster == "earlier")
+        outcomes.add(is_refused)
+    assert {False, True} == outcomes
 
 
 def test_parts_of_an_earlier_attempt_are_deleted(copy: Path, tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
+from fauna_operator.render.backups import ALLOW_EXISTING_ENV
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV, PERMANENT_EXIT_CODE
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.snapshot_source import MemberRefused, NoMemberAvailable
@@ -94,6 +95,7 @@ CASES: list[tuple[Callable[[History], None], str, str, int, bool]] = [
     (intact, f"{B2}-mistyped", "no_backup", 1, PERMANENT),
     (intact, f"verify {FOLDER}=mistyped", "no_backup", 1, PERMANENT),
     (intact, f"keep {FOLDER}=mistyped", "no_backup", 1, PERMANENT),
+    (intact, CREATE.replace("=new", "=b2"), "backup_exists", 1, PERMANENT),
     (restored_in_place, ORDERS, "no_backup", 1, TRANSIENT),
     (intact, f"{B2}; {B2} {at(3)}", "directory_taken", 1, PERMANENT),
     (intact, f"keep {FOLDER}=b2; delete {FOLDER}=b2", "kept", 1, PERMANENT),
@@ -177,6 +179,13 @@ def test_failed_backup_is_retried(
     monkeypatch.setattr(backup_commands, "make_backup", Mock(side_effect=error))
 
     assert_classified(CREATE, tmp_path, reason, code, is_permanent)
+
+
+@pytest.mark.usefixtures("history")
+def test_retry_of_a_job_accepts_the_backup_of_its_earlier_attempt(tmp_path: Path) -> None:
+    in_job = {ALLOW_EXISTING_ENV["name"]: ALLOW_EXISTING_ENV["value"]}
+
+    assert ("", 0) == failure(CREATE.replace("=new", "=b2"), tmp_path, in_job)
 
 
 def test_every_reason_is_classified() -> None:
