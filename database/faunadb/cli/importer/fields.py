@@ -12,8 +12,8 @@ from typing import Any
 from faunadb.cli.importer.sources.columns import NUMBER
 from faunadb.fql.fsl.printer import name_text
 from faunadb.fql.importing.messages import CollectionShape
-from faunadb.fql.importing.notations import MISSING, TimeReader
-from faunadb.fql.importing.scalars import id_of_key, value_text
+from faunadb.fql.importing.notations import MISSING, TimeReader, is_shortened
+from faunadb.fql.importing.scalars import CUT_OFF, id_of_key, value_text
 from faunadb.fql.runtime.documents import RESERVED_FIELDS
 from faunadb.fql.runtime.names import is_identifier
 from faunadb.fql.syntax.unparse import quote
@@ -132,7 +132,8 @@ class FieldSurvey:
         elif kind not in found.samples:
             found.samples[kind] = _sample(value)
         if kind == "String" and found.types[kind] <= STRINGS_EXAMINED_MAX and value:
-            found.looks[look := _look(value)] += 1
+            look = "shortened" if is_shortened(value) else _look(value)
+            found.looks[look] += 1
             found.samples.setdefault(look, _sample(value))
             if look == "ObjectIds" and len(found.keys) < TARGETS_MAX:
                 found.keys.add(id_of_key(value))
@@ -230,6 +231,9 @@ class FieldSurvey:
                 f"{name} holds objects with the key {found.wrapper!r}, which look like wrappers of "
                 "values. Queries see an object. Unwrap the values in the file."
             )
+        if sample := found.samples.get("shortened"):
+            yield f"{name} holds the string {sample}. {CUT_OFF}"
+            return
         if path.replace("[]", "") in self.chosen:
             return
         if count := found.types.get("NaN"):

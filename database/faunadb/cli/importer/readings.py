@@ -29,6 +29,7 @@ from faunadb.fql.importing.messages import (
     Notation,
 )
 from faunadb.fql.importing.notations import FIRST_SHORT_YEAR, plain_number
+from faunadb.fql.importing.scalars import CUT_OFF
 
 JSON_CHUNK_RECORDS = 200
 _MARKS: dict[Kind, DecimalMark] = {Kind.POINT: ".", Kind.COMMA: ","}
@@ -148,6 +149,7 @@ class _Examination:
         doubts = []
         for name, column in self._columns.items():
             try:
+                self._require_all_digits(name, column)
                 self._decide_column(name, column)
             except _Undecided as error:
                 doubts.append(f"{self._subject(name)}: {error}")
@@ -164,6 +166,14 @@ class _Examination:
                 f"lines above it were not imported: {', '.join(self._layout.titles)}."
             )
         return reading
+
+    def _require_all_digits(self, name: str, column: Column) -> None:
+        cell = column.examples.get(Kind.SHORTENED)
+        if cell and column.expected is None and column.guessed_type():
+            raise _Undecided(
+                f"{cell} may be a long code. {CUT_OFF} If it is a measurement, pass "
+                f"{self._type_option(name, 'Double')}."
+            )
 
     def _decide_column(self, name: str, column: Column) -> None:
         """Record the type and the notation of a column. Raises `_Undecided`."""

@@ -32,6 +32,7 @@ UNIX_UNITS_NS = {"seconds": 10**9, "milliseconds": 10**6, "microseconds": 10**3}
 
 _SPACES = " \N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}'\N{RIGHT SINGLE QUOTATION MARK}"
 _MINUS = "\N{MINUS SIGN}"
+_SHORTENED = re.compile(r"[1-9](?:[.,]([0-9]+))?E\+(1[1-9]|2[01])")
 
 
 def _number_syntax(point: str, groups: str) -> tuple[re.Pattern[str], dict[int, str | None]]:
@@ -82,6 +83,18 @@ def is_rounded(text: str) -> bool:
     if not math.isfinite(number) or text.lstrip("+-").isdecimal():
         return True
     return digits != _digits(f"{number:.{len(digits) - 1}e}")  # as C's printf writes a double
+
+
+def is_shortened(text: str) -> bool:
+    """Return whether a spreadsheet may have made `text` from a longer code, such as a barcode.
+
+    It writes `E+` from 12 digits on, and codes have up to 22. Other programs write `e+` or `E`.
+
+    >>> [*map(is_shortened, ["4,00638E+12", "4.006381333931E+12", "1.5e+20", "6.02E+23"])]
+    [True, False, False, False]
+    """
+    found = _SHORTENED.fullmatch(text)
+    return found is not None and len(found[1] or "") < int(found[2])
 
 
 def _digits(text: str) -> str:

@@ -16,12 +16,20 @@ import msgspec
 
 from faunadb.fql.importing.expected import Expected
 from faunadb.fql.importing.messages import DateOrder, DecimalMark
-from faunadb.fql.importing.notations import BOOLEANS, MISSING, TimeReader, is_rounded, plain_number
+from faunadb.fql.importing.notations import (
+    BOOLEANS,
+    MISSING,
+    TimeReader,
+    is_rounded,
+    is_shortened,
+    plain_number,
+)
 from faunadb.fql.wire.tagged import SCALAR_DECODERS, InvalidValue
 from faunadb.model.times import format_date, format_time
 from faunadb.model.values import LONG_MAX, Date, Ref, Time, Uuid, Value
 
 KEEP_DIGITS = "To keep every digit, set the field's type to String, or quote the number in JSON."
+CUT_OFF = "A spreadsheet may have cut off its digits. Format the column as text there."
 _UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 # From here on, a spreadsheet shows and saves an integer with an exponent and only six digits.
 _SHORTENED_MIN = 10**11
@@ -167,6 +175,8 @@ class ScalarReader:
             integer = _integer(plain, expected.integer_max)
             if integer is not None:
                 return integer
+        if expected.integer_max and "E" in plain and is_shortened(plain):
+            return None
         return float(plain) if expected.has_doubles and not is_rounded(plain) else None
 
     def _time(self, text: str) -> Time | Date | None:
@@ -201,12 +211,14 @@ class ScalarReader:
             return " ".join(options) or (
                 "Remove units and other text. If a cell means no value, pass it with --missing."
             )
+        if self._expected.has_doubles and is_shortened(plain):
+            return f"{CUT_OFF} If it is a measurement, set the field's type to Double."
         if self._expected.has_doubles:
             return f"A Double would round it. {KEEP_DIGITS}"
         if (exact := Decimal(plain)) != exact.to_integral_value():
             return " ".join(["It is not a whole number.", *options])
         if abs(exact) <= self._expected.integer_max:
-            return "A spreadsheet may have cut off its digits. Format the column as text there."
+            return CUT_OFF
         return "It is out of range. Set the field's type to Long or String."
 
     def _time_remedy(self, text: str) -> str:
@@ -227,5 +239,5 @@ def _integer(plain: str, maximum: int) -> int | None:
     exact = Decimal(plain)
     if not -maximum - 1 <= exact <= maximum or (integer := int(exact)) != exact:
         return None
-    is_shortened = abs(integer) >= _SHORTENED_MIN and int(exact.as_tuple().exponent) > 0
-    return None if is_shortened else integer
+    lacks_digits = abs(integer) >= _SHORTENED_MIN and int(exact.as_tuple().exponent) > 0
+    return None if lacks_digits else integer

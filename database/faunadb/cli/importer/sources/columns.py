@@ -13,6 +13,7 @@ from faunadb.fql.importing.notations import (
     MISSING,
     TimeReader,
     is_rounded,
+    is_shortened,
     plain_number,
 )
 from faunadb.model.values import Date
@@ -40,6 +41,7 @@ class Kind(Enum):
     COMMA_OR_THOUSANDS = auto()  # 1,234
     PADDED = auto()  # one of the last two that ends in a zero
     ROUNDED = auto()  # a number with more digits than a double
+    SHORTENED = auto()  # 4.00638E+12
     DATE = auto()
     TIME = auto()
     DAY_FIRST = auto()
@@ -145,7 +147,7 @@ class Column:
         if expected is None or not expected.has_times:
             kinds = self._number_kinds(text)
             if kinds or expected is not None:
-                return kinds
+                return (*kinds, Kind.SHORTENED) if is_shortened(text) else kinds
         return self._time_kinds(text) or (Kind.TEXT,)
 
     def _number_kinds(self, text: str) -> tuple[Kind, ...]:

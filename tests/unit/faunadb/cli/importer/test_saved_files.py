@@ -153,6 +153,9 @@ CONVERSIONS = [
     ("Int", '"n/a"', None),
     ("Long", "9007199254740993.0", {"@long": "9007199254740993"}),
     ("Long", "8.90141E+17", "cut off its digits"),
+    ("Number", "4.00638E+12", "cut off its digits"),
+    ("Number", "4.006381333931E+12", {"@double": "4.006381333931E12"}),
+    ("Double", "4.00638E+12", {"@double": "4.00638E12"}),
     ("Double", "3", {"@double": "3.0"}),
     ("Double", '"-inf"', {"@double": "-Infinity"}),
     ("Double", "9007199254740993", "would round it"),
@@ -296,6 +299,7 @@ def test_typed_column_with_two_notations_stops_the_import(importer, kind, cells,
         (["1.5", "2", "#DIV/0!"], "#DIV/0!"),
         (["2026-01-01", "2026-01-02", "soon"], "soon"),
         (["$5", "$6.50"], "$5"),
+        (["012345678905", "4.00638E+12"], "4.00638E+12"),
         (["1,2", "3,4"], "1,2"),
         (["25/11/2026", "11/25/2026"], "11/25/2026"),
         (["192.168.100.200"], "192.168.100.200"),
@@ -310,6 +314,32 @@ def test_column_that_may_not_have_a_type_keeps_its_text(importer, cells, quoted)
 
     assert cells == [each["v"] for each in documents(importer)]
     assert [True] == [quoted in line for line in lines if line.startswith("Warning: A.v")]
+
+
+@pytest.mark.parametrize("cell", ["4,00638E+12", "4.00638E+12", "1E+11", "8.90141032111185E+19"])
+def test_number_that_a_spreadsheet_has_shortened_needs_a_type(importer, cell):
+    text = f"k;v\na;96385074\nb;{cell}"
+
+    message = load(importer, text, status=1).stderr
+
+    assert f'"{cell}" in line 3' in message
+    assert "--type 'A.v=Double'" in message
+    load(importer, text, "--type=v=Double")
+    assert [96385074, float(cell.replace(",", "."))] == [each["v"] for each in documents(importer)]
+
+
+def test_shortened_number_in_a_declared_string_is_kept_with_a_warning(importer):
+    declare(importer, "v: String")
+
+    assert "cut off its digits" in load(importer, "v\n96385074\n4.00638E+12").stdout
+    assert ["96385074", "4.00638E+12"] == [each["v"] for each in documents(importer)]
+
+
+def test_scientific_numbers_stay_numbers(importer):
+    cells = ["1e-05", "1.5e+20", "1e+12", "6.02E+23", "1.2E-05", "1.5E+06", "4.0E12"]
+
+    assert "Warning" not in load(importer, "\n".join(["v", *cells])).stdout
+    assert [*map(float, cells)] == [each["v"] for each in documents(importer)]
 
 
 @pytest.mark.sampled(4)
