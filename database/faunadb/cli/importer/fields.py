@@ -44,12 +44,20 @@ _WRAPPER = re.compile(
     r"[$@].+|S|N|BOOL|NULL|[SN]S|M|L|(string|integer|double|boolean|timestamp|map|array)Value"
     r"|_seconds|_nanoseconds|isoString|dateString"
 )
+_AMOUNT = r"(0|[1-9][0-9]*)([.,][0-9]+|[\s'\N{RIGHT SINGLE QUOTATION MARK}][0-9]{3})*"
+_SYMBOL = r"([A-Z]{0,2}\$|[%°£¥\u20a0-\u20c0])"  # The range is the block of currency symbols.
+_UNIT = r"°?[^\W\d_]{1,3}\.?"
+# Letters without a space or before the number need a fraction, which "12B" and "ISO 9001" lack.
+_FORMATTED = (
+    rf"-?({_SYMBOL}\s?-?)?{_AMOUNT}(\s?{_SYMBOL}|\s{_UNIT}|[.,][0-9]+{_UNIT})?"
+    rf"|{_UNIT}\s-?{_AMOUNT}[.,][0-9]{{2}}"
+)
 _LOOKS = {
     "ObjectIds": re.compile("[0-9a-f]{24}"),
     "output of the MongoDB shell": re.compile(r"ObjectId\(.*\)"),
     "numbers": NUMBER,
     "local dates": re.compile(r"\d\d?[./-]\d\d?[./-](\d\d){1,2}([ T].*)?"),
-    "formatted numbers": re.compile(r"-?[$€£]?(0|[1-9][0-9]*)([.,][0-9]+|\s[0-9]{3})*\s?[%€]?"),
+    "formatted numbers": re.compile(rf"{_FORMATTED}|\(({_FORMATTED})\)"),
 }
 _ADVICE = {
     "ObjectIds": "To store references, pass --type '{0}=Ref<{1}>'.",
@@ -58,12 +66,15 @@ _ADVICE = {
     "formatted numbers": "To convert them, remove any units, and pass --type '{0}=Number'.",
     "local dates": "To convert them, pass --type '{0}=Date' or '{0}=Time'.",
     "arrays or objects": "To convert a CSV column, write it as JSON, as to_json does in "
-    "PostgreSQL, and declare the field's type in a file for --schema.",
+    "PostgreSQL and json.dumps in Python, and declare the field's type in a file for --schema.",
     "times": "To convert them, pass --type '{0}=Time'.",
     "dates": "To convert them, pass --type '{0}=Date'.",
 }
-# JSON, or an array of PostgreSQL.
-_CONTAINER = re.compile(r'\{.*\}|\[\s*(["{\[0-9-].*)?\]', re.DOTALL)
+# JSON, an array of PostgreSQL, or a list or a tuple of Python.
+_CONTAINER = re.compile(
+    r"""\{.*\}|\[\s*((["'{\[(0-9-]|(?i:true|false|null|none|nan)\b|np\.).*)?\]|\(['0-9-].*, .*\)""",
+    re.DOTALL,
+)
 _TIMES = TimeReader()
 
 Owner = Callable[[set[int]], str | None]  # Returns the collection that has most of these IDs.

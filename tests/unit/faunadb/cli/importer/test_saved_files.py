@@ -299,6 +299,16 @@ def test_typed_column_with_two_notations_stops_the_import(importer, kind, cells,
         (["1.5", "2", "#DIV/0!"], "#DIV/0!"),
         (["2026-01-01", "2026-01-02", "soon"], "soon"),
         (["$5", "$6.50"], "$5"),
+        (["19,50 EUR", "1 200,00 EUR"], "19,50 EUR"),
+        (["19,50 zł", "5 zł"], "19,50 zł"),
+        (["CHF 1'234.50"], "CHF 1'234.50"),
+        (["R$ 5,00"], "R$ 5,00"),
+        (["₹1,23,456", "-₹5"], "₹1,23,456"),
+        (["(1,234.50)", "($5.00)"], "(1,234.50)"),
+        (["12 kg", "1.5kg"], "12 kg"),
+        (["['a', 'b']", "[]"], "['a', 'b']"),
+        (["[True, None]"], "[True, None]"),
+        (["('a', 'b')"], "('a', 'b')"),
         (["012345678905", "4.00638E+12"], "4.00638E+12"),
         (["1,2", "3,4"], "1,2"),
         (["25/11/2026", "11/25/2026"], "11/25/2026"),
@@ -314,6 +324,13 @@ def test_column_that_may_not_have_a_type_keeps_its_text(importer, cells, quoted)
 
     assert cells == [each["v"] for each in documents(importer)]
     assert [True] == [quoted in line for line in lines if line.startswith("Warning: A.v")]
+
+
+def test_ordinary_text_gets_no_warning(importer):
+    cells = ["12 Main Street", "12B", "ISO 9001", "A4", "[draft]", "(none)", "(030) 1234", "3 men?"]
+    names = [f"c{n}" for n in range(len(cells))]
+
+    assert "Warning" not in load(importer, f"{','.join(names)}\n{','.join(cells)}").stdout
 
 
 @pytest.mark.parametrize("cell", ["4,00638E+12", "4.00638E+12", "1E+11", "8.90141032111185E+19"])
