@@ -12,8 +12,8 @@ from typing import Any
 from faunadb.cli.importer.sources.columns import NUMBER
 from faunadb.fql.fsl.printer import name_text
 from faunadb.fql.importing.messages import CollectionShape
-from faunadb.fql.importing.notations import MISSING, TimeReader
-from faunadb.fql.importing.scalars import id_of_key, value_text
+from faunadb.fql.importing.notations import MISSING, TimeReader, is_shortened
+from faunadb.fql.importing.scalars import CUT_OFF, id_of_key, value_text
 from faunadb.fql.runtime.documents import RESERVED_FIELDS
 from faunadb.fql.runtime.names import is_identifier
 from faunadb.fql.syntax.unparse import quote
@@ -44,12 +44,20 @@ _WRAPPER = re.compile(
     r"[$@].+|S|N|BOOL|NULL|[SN]S|M|L|(string|integer|double|boolean|timestamp|map|array)Value"
     r"|_seconds|_nanoseconds|isoString|dateString"
 )
+_AMOUNT = r"(0|[1-9][0-9]*)([.,][0-9]+|[\s'\N{RIGHT SINGLE QUOTATION MARK}][0-9]{3})*"
+_SYMBOL = r"([A-Z]{0,2}\$|[%°£¥\u20a0-\u20c0])"  # The range is the block of currency symbols.
+_UNIT = r"°?[^\W\d_]{1,3}\.?"
+# Letters without a space or before the number need a fraction, which "12B" and "ISO 9001" lack.
+_FORMATTED = (
+    rf"-?({_SYMBOL}\s?-?)?{_AMOUNT}(\s?{_SYMBOL}|\s{_UNIT}|[.,][0-9]+{_UNIT})?"
+    rf"|{_UNIT}\s-?{_AMOUNT}[.,][0-9]{{2}}"
+)
 _LOOKS = {
     "ObjectIds": re.compile("[0-9a-f]{24}"),
     "output of the MongoDB shell": re.compile(r"ObjectId\(.*\)"),
     "numbers": NUMBER,
     "local dates": re.compile(r"\d\d?[./-]\d\d?[./-](\d\d){1,2}([ T].*)?"),
-    "formatted numbers": re.compile(r"-?[$€£]?(0|[1-9][0-9]*)([.,][0-9]+|\s[0-9]{3})*\s?[%€]?"),
+    "formatted numbers": re.compile(rf"{_FORMATTED}|\(({_FORMATTED})\)"),
 }
 _ADVICE = {
     "ObjectIds": "To store references, pass --type '{0}=Ref<{1}>'.",
@@ -58,12 +66,15 @@ _ADVICE = {
     "formatted numbers": "To convert them, remove any units, and pass --type '{0}=Number'.",
     "local dates": "To convert them, pass --type '{0}=Date' or '{0}=Time'.",
     "arrays or objects": "To convert a CSV column, write it as JSON, as to_json does in "
-    "PostgreSQL, and declare the field's type in a file for --schema.",
+    "PostgreSQL and json.dumps in Python, and declare the field's type in a file for --schema.",
     "times": "To convert them, pass --type '{0}=Time'.",
     "dates": "To convert them, pass --type '{0}=Date'.",
 }
-# JSON, or an array of PostgreSQL.
-_CONTAINER = re.compile(r'\{.*\}|\[\s*(["{\[0-9-].*)?\]', re.DOTALL)
+# JSON, an array of PostgreSQL, or a list or a tuple of Python.
+_CONTAINER = re.compile(
+    r"""\{.*\}|\[\s*((["'{\[(0-9-]|(?i:true|false|null|none|nan)\b|np\.).*)?\]|\(['0-9-].*, .*\)""",
+    re.DOTALL,
+)
 _TIMES = TimeReader()
 
 Owner = Callable[[set[int]], str | None]  # Returns the collection that has most of these IDs.
@@ -132,7 +143,8 @@ class FieldSurvey:
         elif kind not in found.samples:
             found.samples[kind] = _sample(value)
         if kind == "String" and found.types[kind] <= STRINGS_EXAMINED_MAX and value:
-            found.looks[look := _look(value)] += 1
+            look = "shortened" if is_shortened(value) else _look(value)
+            found.looks[look] += 1
             found.samples.setdefault(look, _sample(value))
             if look == "ObjectIds" and len(found.keys) < TARGETS_MAX:
                 found.keys.add(id_of_key(value))
@@ -230,6 +242,9 @@ class FieldSurvey:
                 f"{name} holds objects with the key {found.wrapper!r}, which look like wrappers of "
                 "values. Queries see an object. Unwrap the values in the file."
             )
+        if sample := found.samples.get("shortened"):
+            yield f"{name} holds the string {sample}. {CUT_OFF}"
+            return
         if path.replace("[]", "") in self.chosen:
             return
         if count := found.types.get("NaN"):

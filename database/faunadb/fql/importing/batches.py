@@ -14,7 +14,6 @@ Note: a deleted collection leaves its credentials stored. Its ID is never used a
 never become valid, and an imported credential replaces such an orphan.
 """
 
-import hashlib
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -26,6 +25,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.documents import writes
 from faunadb.fql.documents.identities import delete_secrets, has_secrets
 from faunadb.fql.fsl.index_text import index_text
+from faunadb.fql.importing.accepted_ids import add_accepted
 from faunadb.fql.importing.messages import (
     CONSTRAINT_BUILDING,
     CREDENTIALS,
@@ -37,6 +37,7 @@ from faunadb.fql.importing.messages import (
     NoteKind,
     Notes,
 )
+from faunadb.fql.importing.receipts import RECEIPTS, put_receipt, receipt_id
 from faunadb.fql.importing.records import Record, RecordDecoder
 from faunadb.fql.importing.schema import collection_shapes
 from faunadb.fql.runtime.documents import find_definition
@@ -50,17 +51,14 @@ from faunadb.model.schema import (
     Document,
     IndexDefinition,
     IndexStatus,
-    SystemCollection,
 )
 from faunadb.model.value_codec import encode_value
 from faunadb.model.values import Fields, Ref, Time, nested_values
 from faunadb.text import MESSAGE
 
-RECEIPT_DAYS = 30
 WRITTEN_BYTES_MAX = 2 * 1024 * 1024  # A batch ends with the record that exceeds this.
 MISSING_COLLECTIONS_MAX = 100  # per response
 REASON_CHARACTERS_MAX = 400
-_RECEIPTS = SystemCollection.IMPORT_RECEIPT
 
 
 class ImportView(View, Protocol):
@@ -94,15 +92,10 @@ def import_batch(
 
     The caller must discard the writes if the result has `missing_collections`.
     """
-    found = schema.CREDENTIALS if batch.collection == CREDENTIALS else None
-    definition = found or rt.schema.names.get(batch.collection)
-    if not isinstance(definition, CollectionDefinition):
-        raise QueryError(
-            "invalid_request", f"The collection {batch.collection[:80]!r} does not exist."
-        )
+    definition = target_collection(rt, batch.collection)
     _require_built_constraints(definition)
-    receipt_id = _receipt_id(definition, [batch.key, batch.origin], lines)
-    receipt = view.get(_RECEIPTS, receipt_id)
+    batch_id = receipt_id(definition, [batch.key, batch.origin], lines)
+    receipt = view.get(RECEIPTS, batch_id)
     result = BatchResult() if receipt is None else _stored_result(receipt)
     rejected = list(result.rejects)
     writer = _BatchWriter(rt, view, definition, batch, result)
@@ -120,9 +113,19 @@ def import_batch(
     if batch.file and writer.has_generated_ids:
         _require_unchanged_file(view, definition, batch)
     if receipt is None or list(result.rejects) != rejected:
-        _put_receipt(view, definition, receipt_id, {"result": msgspec.msgpack.encode(result)})
+        put_receipt(view, definition, batch_id, {"result": msgspec.msgpack.encode(result)})
+    if batch.series and (ids := sorted(writer.accepted_ids - batch.accepted)):
+        add_accepted(view, definition, batch.series, batch_id, ids)
     result.duplicates = sorted(writer.duplicates)
     return result
+
+
+def target_collection(rt: Runtime, name: str) -> CollectionDefinition:
+    """Return the collection that a request names. Raises `QueryError` if there is none."""
+    found = schema.CREDENTIALS if name == CREDENTIALS else rt.schema.names.get(name)
+    if not isinstance(found, CollectionDefinition):
+        raise QueryError("invalid_request", f"The collection {name[:80]!r} does not exist.")
+    return found
 
 
 def _require_built_constraints(coll: CollectionDefinition) -> None:
@@ -149,23 +152,11 @@ def _staged_constraints(coll: CollectionDefinition) -> tuple[IndexDefinition, ..
 
 def _require_unchanged_file(view: View, coll: CollectionDefinition, batch: BatchImport) -> None:
     """Record the digest of the batch's file, or raise `QueryError` if another one is recorded."""
-    receipt_id = _receipt_id(coll, [batch.file], ())
-    if (receipt := view.get(_RECEIPTS, receipt_id)) is None:
-        _put_receipt(view, coll, receipt_id, {"digest": batch.digest})
+    file_id = receipt_id(coll, [batch.file], ())
+    if (receipt := view.get(RECEIPTS, file_id)) is None:
+        put_receipt(view, coll, file_id, {"digest": batch.digest})
     elif receipt.data["digest"] != batch.digest:
         raise QueryError(FILE_CHANGED, "Rows without IDs were imported from another version.")
-
-
-def _put_receipt(view: View, coll: CollectionDefinition, receipt_id: int, fields: Fields) -> None:
-    ttl = Time.from_micros(view.snapshot_ts + RECEIPT_DAYS * 86_400_000_000)
-    view.catalog.put_definition(_RECEIPTS, receipt_id, {"name": coll.name, **fields, "ttl": ttl})
-
-
-def _receipt_id(coll: CollectionDefinition, names: list[str], lines: Sequence[bytes]) -> int:
-    """Hash a batch or a file name. A collection that was created again has another ID."""
-    header = msgspec.json.encode([coll.id, *names])
-    digest = hashlib.sha256(b"\n".join([header, *lines])).digest()
-    return int.from_bytes(digest[:8]) >> 1
 
 
 def _stored_result(receipt: Document) -> BatchResult:
@@ -192,6 +183,7 @@ class _BatchWriter:
         self._view = view
         self._definition = definition
         self._result = result
+        self._accepted_before = batch.accepted
         self._is_credential = definition is schema.CREDENTIALS
         # Asked after a write, this would make the view keep its writes sorted.
         self._may_have_secrets = not self._is_credential and has_secrets(rt)
@@ -201,6 +193,7 @@ class _BatchWriter:
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
+        self.accepted_ids = set[int]()
         self.duplicates = set[Duplicate]()
 
     def add(self, position: int, line: bytes) -> None:
@@ -218,12 +211,15 @@ class _BatchWriter:
             record = self.decoder.decode(line)
         except InvalidRecord:
             return  # The schema has changed, or a credential's document is reported as rejected.
-        if record.id is None or not record.is_exported or self._has_expired(record):
+        may_have_expired = not record.is_exported and self._default_ttl is not None
+        if record.id is None or may_have_expired or self._has_expired(record):
             return
         result = self._result
         existing = self._find(record.id)
         if existing is None:
             result.deleted += 1
+        elif not record.is_exported:
+            return
         elif not self._is_credential:
             result.dangling += self._has_lost_reference(existing, record)
             self._find_duplicates(existing)
@@ -275,12 +271,18 @@ class _BatchWriter:
                 result.dangling += has_lost_reference
                 _require_same(existing, record)
                 result.existing += 1
+                self.accepted_ids.add(record.id)
                 if record.is_exported:
                     self._find_duplicates(existing)
                 return
         if self._has_expired(record):
             result.expired += 1
             self.notes.add(NoteKind.EXPIRED)
+            return
+        if record.id in self._accepted_before and self._find(record.id) is None:
+            result.imported += 1
+            result.repeated += 1
+            result.deleted += 1
             return
         doc_id = view.free_id(coll) if record.id is None else record.id
         try:
@@ -293,7 +295,10 @@ class _BatchWriter:
             delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=record.is_exported)
         if self._staged_constraints and (written := view.get(coll, doc_id)):
             self._find_duplicates(written)  # They refuse no write until the schema is committed.
-        self.has_generated_ids |= record.id is None
+        if record.id is None:
+            self.has_generated_ids = True
+        else:
+            self.accepted_ids.add(doc_id)
         result.imported += 1
         if ttl is not None:
             expiry_us = min(ttl.micros, 2**63 - 1)
