@@ -1640,8 +1640,8 @@ spec:
               replaceMembers:
                 description: >-
                   The IDs of members to replace with new members on new volumes, such as 2 for
-                  `orders-2`. Each new member joins before the old one is removed. IDs are never
-                  reused, so an entry has no effect afterwards and may stay in the manifest.
+                  `orders-2`. Each new member joins before the old one is removed. No new member
+                  gets a listed ID, so an entry has no later effect and may stay in the manifest.
                 type: array
                 items:
                   type: integer

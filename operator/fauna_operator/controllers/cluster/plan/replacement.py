@@ -4,7 +4,8 @@
 
 These are the steps of scaling up and down by one member, so they also work for a cluster of one.
 No request is recorded anywhere. Member IDs are never reused, so an entry of `spec.replaceMembers`
-has no effect once its member has left the configuration.
+has no effect once its member has left the configuration. A listed ID is also never given to a new
+member, so an entry cannot take effect later.
 
 Invariant: a member leaves only after its successor holds the data, unless
 `spec.updateStrategy.allowRemoveFirst` is set. A volume that cannot be provisioned therefore costs

@@ -165,7 +165,8 @@ class View:
         # A member or an annotation can claim any ID.
         allocated = range(highest + 1, self.identity.next_member_id)[-LIST_ITEMS_MAX:]
         quarantined = {pvc.member_id for pvc in self.observed.inventory.pvcs if pvc.quarantined}
-        return tuple(each for each in allocated if each not in quarantined)
+        unusable = quarantined.union(self.desired.spec.replace_members)
+        return tuple(each for each in allocated if each not in unusable)
 
     @cached_property
     def member_ids(self) -> tuple[int, ...]:

@@ -195,8 +195,8 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
         tuple[Annotated[Int32, Range(min=1, max=1_000_000)], ...], Length(max=256), UNIQUE, OPTIONAL
     ] = ()
     """The IDs of members to replace with new members on new volumes, such as 2 for `orders-2`. Each
-    new member joins before the old one is removed. IDs are never reused, so an entry has no effect
-    afterwards and may stay in the manifest."""
+    new member joins before the old one is removed. No new member gets a listed ID, so an entry has
+    no later effect and may stay in the manifest."""
 
     pod_disruption_budget: PodDisruptionBudget = PodDisruptionBudget()
     """The PodDisruptionBudget that protects the quorum during node drains."""

@@ -243,6 +243,21 @@ def test_new_cluster_from_a_manifest_with_old_entries_replaces_nothing() -> None
     assert ([3, 4, 5], False) == (members(env), "remove" in changes(env))
 
 
+@pytest.mark.parametrize(
+    ("listed", "replicas", "expected"), [([2, 4], 3, [1, 3, 5]), ([1, 2], 1, [3])]
+)
+def test_listed_id_that_no_member_has_is_never_assigned(
+    listed: list[int], replicas: int, expected: list[int]
+) -> None:
+    env = ready_cluster(1, replaceMembers=listed)
+    edit(env, replicas=replicas)
+
+    run(env)
+
+    assert (expected, READY) == (members(env), conditions(env)["Ready"])
+    assert listed.count(1) == changes(env).count("remove")
+
+
 def test_listed_lost_member_is_replaced_although_self_healing_is_off() -> None:
     env = ready_cluster(replaceMembers=[3], selfHealing={"enabled": False})
     del env.objects[PVC, f"data-{NAME}-3"], env.objects["Pod", f"{NAME}-3"]

@@ -156,8 +156,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(member_id=st.integers(1, 7))
     def replace_member(self, member_id: int) -> None:
-        if member_id in (*self.env.voters, *self.env.learners):
-            self.set_spec(replaceMembers=[member_id])
+        self.set_spec(replaceMembers=[member_id])
 
     @rule(name=st.sampled_from(["fast", "slow", MISSING_CLASS]))
     def change_storage_class(self, name: str) -> None:

@@ -95,6 +95,17 @@ def test_recovery_reports_possible_data_loss_as_a_time_range() -> None:
     assert f"any writes between {loss['after']} and {loss['until']} are lost" in reported["message"]
 
 
+def test_restore_assigns_no_id_that_is_listed_for_replacement() -> None:
+    env = ready_cluster()
+    env.objects["FaunaCluster", NAME]["spec"]["replaceMembers"] = [4, 6]
+
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+
+    assert ("orders-5", [5, 7, 8]) == (restore_status(env, "back")["survivor"], voters(env))
+    assert [] == [line for line in env.log if '"remove"' in line]
+
+
 def test_recovery_fails_while_cluster_has_a_leader() -> None:
     env = ready_cluster()
 

@@ -196,6 +196,8 @@ def _start_early(view: View, request: RestoreRequest) -> Outcome | None:
 def _new_volume(view: View, request: RestoreRequest, min_timestamp_us: int) -> RestoreChanges:
     """Return the status fields that select an unused member ID for the restored volume."""
     member_id = max(view.identity.next_member_id, request.status.member + 1)
+    while member_id in view.desired.spec.replace_members:
+        member_id += 1
     return {
         "member": member_id,
         "survivor": view.desired.member(member_id),
