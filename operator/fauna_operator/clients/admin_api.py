@@ -62,6 +62,7 @@ class Address(msgspec.Struct, frozen=True):
     host: str
     port: int = ADMIN_PORT
     pod_ips: Mapping[int, str] | None = None
+    status_timeout_s: float = STATUS_TIMEOUT_S
 
 
 class AdminApi(Protocol):
@@ -182,7 +183,7 @@ class AdminClient:
         """Return a member's response to `GET /cluster`. Raises `Unreachable` or `Refused`."""
         ips = address.pod_ips
         query = f"?addresses={quote(msgspec.json.encode(ips))}" if ips else ""
-        text = await self._call(address, f"/cluster{query}", None, STATUS_TIMEOUT_S)
+        text = await self._call(address, f"/cluster{query}", None, address.status_timeout_s)
         response = decode(text, MemberResponse)
         if response is None or (fields := msgspec.to_builtins(response)) != bounded(fields):
             raise Refused("the member's response is not a valid admin API status; check its image")

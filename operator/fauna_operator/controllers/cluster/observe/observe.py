@@ -49,6 +49,8 @@ from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.role_changes import read_role_changes
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again
+# A terminating pod loses its network before Kubernetes reports that, and then drops the request.
+TERMINATING_TIMEOUT_S = 0.5
 
 
 async def observe(
@@ -401,8 +403,10 @@ async def _query_members(
         if not pod.ip or pod.phase not in ("Running", "Pending"):
             errors[pod.member_id] = str(pod.problem or f"its pod is {pod.phase}")
             return
+        address = Address(pod.member_id, pod.ip, desired.host(pod.member_id), pod_ips=ips)
+        if pod.deleting:
+            address = msgspec.structs.replace(address, status_timeout_s=TERMINATING_TIMEOUT_S)
         try:
-            address = Address(pod.member_id, pod.ip, desired.host(pod.member_id), pod_ips=ips)
             responses[pod.member_id] = await members.get_status(address)
         except OperatorError as error:
             responses.pop(pod.member_id, None)

@@ -187,6 +187,21 @@ def test_leader_is_queried_again_after_slow_member() -> None:
     assert found.leader is not None
 
 
+def test_only_a_terminating_pod_gets_the_short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    env, timeouts = converged(), {}
+    env.objects["Pod", f"{NAME}-2"]["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z"
+    get_status = env.get_status
+
+    async def record(address: Address) -> MemberResponse:
+        timeouts[address.member_id] = address.status_timeout_s
+        return await get_status(address)
+
+    monkeypatch.setattr(env, "get_status", record)
+
+    assert [1, 2, 3] == list(observe_once(env).responses)
+    assert timeouts[2] < timeouts[1] == timeouts[3]
+
+
 def test_every_member_is_given_the_addresses_of_all_pods(monkeypatch: pytest.MonkeyPatch) -> None:
     env, addresses = converged(), list[Address]()
     get_status = env.get_status
