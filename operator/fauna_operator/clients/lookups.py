@@ -1,12 +1,15 @@
 """Reads from the Kubernetes API that several controllers need."""
 
+from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
+
 import msgspec
 
 from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, KubernetesReader
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
 from fauna_operator.model.api.cluster.status import cluster_status
-from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.common import has_foreign_status, stored_status
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import epoch
@@ -45,6 +48,15 @@ async def read_referents(kube: KubernetesReader, cluster: Object | None) -> Refe
     item = await kube.get("FaunaBackup", namespace, name) if name else None
     backup = Backup.from_resource(item) if item is not None else None
     return Referents(stores, backup.record.as_source if backup and not backup.is_deleting else None)
+
+
+async def scan_clusters(kube: KubernetesReader, namespaces: Iterable[str]) -> AsyncIterator[Object]:
+    """Yield the FaunaClusters of `namespaces`, except those with the status of another one."""
+    for namespace in namespaces:
+        with suppress(Refused):  # the operator's Role was deleted with the namespace
+            async for item in kube.scan("FaunaCluster", namespace):
+                if not has_foreign_status(item):
+                    yield item
 
 
 async def missing_mount(kube: KubernetesReader, namespace: str, storage: BackupStore) -> str:

@@ -8,13 +8,12 @@ reads it, plans and records the result without yielding, so two clusters never t
 import asyncio
 import logging
 from collections.abc import Sequence
-from contextlib import suppress
 
 from fauna_operator.clients.decoding import Oversized
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.errors import OperatorError, Refused
+from fauna_operator.clients.lookups import scan_clusters
+from fauna_operator.errors import OperatorError
 from fauna_operator.model.api.cluster.status import Upgrade, cluster_status
-from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.objects import Key
 from fauna_operator.model.observed import OtherUpgrades
@@ -88,12 +87,8 @@ class Fleet:
 
     async def _list(self) -> dict[Key, Upgrade]:
         found = {}
-        for namespace in self._namespaces:
-            with suppress(Refused):  # the operator's Role was deleted with the namespace
-                async for item in self._kube.scan("FaunaCluster", namespace):
-                    upgrade = Upgrade.from_status(cluster_status(item))
-                    if upgrade is None or isinstance(item, Oversized):  # it is not reconciled
-                        continue
-                    if not has_foreign_status(item):
-                        found[item["metadata"]["namespace"], item["metadata"]["name"]] = upgrade
+        async for item in scan_clusters(self._kube, self._namespaces):
+            upgrade = Upgrade.from_status(cluster_status(item))
+            if upgrade is not None and not isinstance(item, Oversized):  # that is not reconciled
+                found[item["metadata"]["namespace"], item["metadata"]["name"]] = upgrade
         return found

@@ -19,7 +19,7 @@ def after_validation(
     The speeds are those that the source cluster has measured. Without them, they are the Job's own.
     """
     own = recorded_measurements(result.measurements) or Measurements()
-    statuses = (*observed.cluster_statuses, *([observed.target.status] if observed.target else ()))
+    statuses = (*observed.source_statuses, *([observed.target.status] if observed.target else ()))
     measured = own
     for status in statuses:
         stored = internal(status).get("store", {}).get("measurements")

@@ -1,5 +1,7 @@
 """API reads for a FaunaRestore. Only the objects that its current phase needs are read."""
 
+from collections.abc import AsyncIterator, Callable
+
 import msgspec
 
 from fauna_operator.clients.kube import KubernetesReader
@@ -18,8 +20,11 @@ from fauna_operator.model.references import Referents
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
 )
+from fauna_operator.model.results.jobs import ValidationResult
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import if_own
+
+ScanClusters = Callable[[], AsyncIterator[Object]]
 
 
 async def observe(
@@ -41,8 +46,6 @@ async def observe(
     if cluster is None and new_cluster is not None and phase == RestorePhase.VALIDATING:
         declared = {"metadata": {"namespace": namespace}, "spec": new_cluster.spec}
     referents = await read_referents(kube, declared)
-    may_lack_consent = phase == RestorePhase.VALIDATING and not request.accepts_data_loss
-    clusters = await kube.find("FaunaCluster", namespace) if may_lack_consent else ()
     return Observation(
         target=_parse_target(cluster, policy, referents) if cluster is not None else None,
         referents=referents,
@@ -61,8 +64,20 @@ async def observe(
         other_restores=await _conflicting_restores(kube, request, cluster or {})
         if is_pending
         else (),
-        cluster_statuses=tuple(cluster_status(each) for each in clusters),
     )
+
+
+async def observe_source(
+    scan_clusters: ScanClusters, request: RestoreRequest, observed: Observation
+) -> Observation:
+    """Add the status of the cluster whose backup was selected, if consent may be missing."""
+    job = observed.validation_job
+    if job is None or job.state != "Complete" or request.accepts_data_loss:
+        return observed
+    source_id = job.result(ValidationResult).from_cluster_id
+    statuses = (cluster_status(each) async for each in scan_clusters())
+    sources = [each async for each in statuses if each.get("clusterID") == source_id]
+    return msgspec.structs.replace(observed, source_statuses=tuple(sources))
 
 
 async def observe_database(

@@ -388,17 +388,14 @@ def _missing_consent(request: RestoreRequest, observed: Observation, job: Job, n
     implies_latest = not (request.target_time or request.target_index or source.backup_id)
     if request.target_time != LATEST and not implies_latest:
         return ""
-    result = job.result(ValidationResult)
-    for status in observed.cluster_statuses:
-        is_source = status.get("clusterID") == result.from_cluster_id
-        if is_source and _is_ahead_of_archive(status, now):
-            last = iso(result.txn_ts / 1e6)
-            return (
-                "the source cluster is running but its log is not being archived, so its writes "
-                f"after {last} would be left out; correct its Recoverable condition, or add "
-                "--accept-data-loss (acceptDataLoss in the target of a manifest)"
-            )
-    return ""
+    if not any(_is_ahead_of_archive(status, now) for status in observed.source_statuses):
+        return ""
+    last = iso(job.result(ValidationResult).txn_ts / 1e6)
+    return (
+        "the source cluster is running but its log is not being archived, so its writes "
+        f"after {last} would be left out; correct its Recoverable condition, or add "
+        "--accept-data-loss (acceptDataLoss in the target of a manifest)"
+    )
 
 
 def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:

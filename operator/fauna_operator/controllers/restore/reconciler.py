@@ -7,11 +7,18 @@ then only fails the restore if its cluster is deleted or replaced.
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 
+from fauna_operator.clients import lookups
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.restore.destination import ReadDestination
 from fauna_operator.controllers.restore.model import Observation, Step
-from fauna_operator.controllers.restore.observe import observe, observe_database
+from fauna_operator.controllers.restore.observe import (
+    ScanClusters,
+    observe,
+    observe_database,
+    observe_source,
+)
 from fauna_operator.controllers.restore.plan import plan
 from fauna_operator.errors import Stale
 from fauna_operator.model import RestoreRequest, names
@@ -43,7 +50,11 @@ WakeCallback = Callable[[str, str, str], None]  # kind, namespace, name
 
 
 class RestoreReconciler(Reconciler):
-    """Reconciles one FaunaRestore. Only a restore of one database needs `read_destination`."""
+    """Reconciles one FaunaRestore. Only a restore of one database needs `read_destination`.
+
+    `scan_clusters` yields the clusters that may be the source, by default those of the restore's
+    namespace. Only the cluster whose backup the restore could read affects its status.
+    """
 
     def __init__(
         self,
@@ -52,11 +63,13 @@ class RestoreReconciler(Reconciler):
         wake: WakeCallback,
         *,
         read_destination: ReadDestination | None = None,
+        scan_clusters: ScanClusters | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
         self._wake = wake
         self._read_destination = read_destination
+        self._scan_clusters = scan_clusters or partial(lookups.scan_clusters, self._kube, key[:1])
 
     async def reconcile(self) -> float | None:
         """Take the next step of the restore, and return the seconds until the next reconcile.
@@ -75,6 +88,7 @@ class RestoreReconciler(Reconciler):
         if await self._report_last_error(writer, request, now):
             return 0.0
         observed = await observe(self._kube, request, self._policy)
+        observed = await observe_source(self._scan_clusters, request, observed)
         if request.database_path and self._read_destination is not None:
             observed = await observe_database(self._kube, self._read_destination, request, observed)
         step = plan(request, observed, now, self._policy)

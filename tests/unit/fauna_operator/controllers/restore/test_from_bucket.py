@@ -2,15 +2,17 @@
 
 import asyncio
 import json
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
 
+from fauna_operator.clients.lookups import scan_clusters
 from fauna_operator.controllers.cluster.plan.restore.total_loss import ATTEMPTS_MAX
-from fauna_operator.controllers.restore.observe import observe
+from fauna_operator.controllers.restore.observe import observe, observe_source
 from fauna_operator.controllers.restore.plan import plan as plan_restore
 from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
@@ -451,17 +453,26 @@ def test_job_mounts_only_the_ca_key_and_no_credentials(storage: Object, url: str
         ("ArchiveGap", True, False, False),  # the store shows this, so the Job decides
     ],
 )
+@pytest.mark.parametrize("namespace", [NAMESPACE, "shop"])
 def test_latest_needs_consent_while_the_running_source_is_not_archived(
-    reason: str, is_available: bool, consents: bool, is_refused: bool
+    namespace: str, reason: str, is_available: bool, consents: bool, is_refused: bool
 ) -> None:
     states = {"Available": str(is_available), "Recoverable": "False"}
     entries = [
         {"type": kind, "status": state, "reason": reason, "lastTransitionTime": LONG_AGO}
         for kind, state in states.items()
     ]
-    source = {
-        "status": {"clusterID": "a" * 32, "conditions": entries, "backup": {"logArchiving": True}}
+    stalled = {"conditions": entries, "backup": {"logArchiving": True}}
+    clusters = {
+        "unrelated": {"metadata": {}, "status": {**stalled, "clusterID": "b" * 32}},
+        namespace: {"metadata": {}, "status": {**stalled, "clusterID": "a" * 32}},
     }
+
+    async def scan(_kind: str, scanned: str) -> AsyncIterator[Object]:
+        if scanned not in clusters:
+            raise Refused("forbidden", code="403")
+        yield clusters[scanned]
+
     spec: dict[str, Any] = {
         "source": {"storeRef": store_ref(STORAGE)},
         "target": {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}}}},
@@ -470,10 +481,12 @@ def test_latest_needs_consent_while_the_running_source_is_not_archived(
     status = {"phase": "Validating", "source": {"storage": STORAGE}}
     metadata = {"name": "back", "namespace": NAMESPACE, "uid": "r1"}
     request = RestoreRequest.from_resource({"metadata": metadata, "spec": spec, "status": status})
-    kube = Mock(get=AsyncMock(return_value=None), find=AsyncMock(return_value=[source]))
+    kube = Mock(get=AsyncMock(return_value=None), scan=scan)
     result = {"from_cluster_id": "a" * 32, "backup_id": "b1", "index": 7, "txn_ts": 1}
     job = Job("back-validate", "j", "1", "r1", state="Complete", output=json.dumps(result))
     observed = replace(asyncio.run(observe(kube, request, DEFAULT_POLICY)), validation_job=job)
+    watched = partial(scan_clusters, kube, (NAMESPACE, "deleted", "shop", "unrelated"))
+    observed = asyncio.run(observe_source(watched, request, observed))
 
     step = plan_restore(request, observed, epoch(LONG_AGO) + 600, DEFAULT_POLICY)
 
