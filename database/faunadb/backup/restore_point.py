@@ -22,6 +22,7 @@ from faunadb.model.times import format_micros
 # concurrent with its successor only if its transactions continue for longer than this.
 OVERLAP_US_MAX = 600_000_000
 CLOCK_LEAD_DURATION_US = 1_200_000_000  # how long they run ahead after a restore in place
+RECENT_US_MAX = 60_000_000  # a working archiver extends the window every few seconds
 LISTED_MAX = 6  # items in one message, which must fit in a container's termination message
 
 
@@ -50,8 +51,11 @@ class RestorePoint(NamedTuple):
     subfolder: str = ""  # the folder of the store that holds the backup, if it is a copy's
 
 
-def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
-    """Return the point that `query` describes. Raises `TargetUnreachable`."""
+def select(catalog: Catalog, query: RestoreQuery, now_us: int = 0) -> RestorePoint:
+    """Return the point that `query` describes. Raises `TargetUnreachable`.
+
+    With `now_us`, a latest point that is not recent gets a warning.
+    """
     timelines = _matching_timelines(catalog, query)
     if query.target.ts_us is not None:
         backup, target = _at_time(catalog, timelines, query, query.target.ts_us)
@@ -64,7 +68,7 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
         if query.target.index is None:
             _check_no_later_cluster(catalog, timelines[-1], query)
             _check_consent(catalog, timelines[-1], backup, query)
-            warnings = _latest_warnings(catalog, timelines, backup)
+            warnings = _latest_warnings(catalog, timelines, backup) + _age_warnings(backup, now_us)
     if refused := _refusal_warning(catalog, timelines, query):
         warnings.append(refused)
     found = _label(timelines[0])
@@ -319,6 +323,15 @@ def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Ba
     if skipped := [each.backup_id for each in catalog.unusable if each.folder == folder]:
         warnings.append(f"incomplete or damaged backups were skipped: {_listed(skipped)}")
     return warnings
+
+
+def _age_warnings(backup: Backup, now_us: int) -> list[str]:
+    """Return a warning if the window ends early. A stalled archive looks like a stopped cluster."""
+    text = (
+        f"the recoverable data ends at {format_micros(backup.to_us)}; if the source accepted writes"
+        " after that time, they are not restored"
+    )
+    return [text] if now_us - backup.to_us > RECENT_US_MAX else []
 
 
 def _refusal_warning(catalog: Catalog, timelines: Sequence[Timeline], query: RestoreQuery) -> str:

@@ -56,11 +56,13 @@ def select_point(
         verify.read_back(context.objects, point.manifest, context.progress, inspect(point))
         return point
     context.progress.stage("list_backups")
+    now_us = time.time_ns() // 1000  # before the listing, which can take minutes
     catalog = read_catalog(context.objects, query.cluster_id)
     if options.standby:
-        until_us = time.time_ns() // 1000 - options.delay * 1_000_000
+        until_us = now_us - options.delay * 1_000_000
         catalog = seed_catalog(catalog, options.cluster_id, until_us if options.delay else 0)
-    return select_readable(context, catalog, query, options.manifest_sha256, inspect)
+        now_us = 0  # a standby continues from any point
+    return select_readable(context, catalog, query, options.manifest_sha256, inspect, now_us=now_us)
 
 
 def select_listed(context: BackupContext, options: PointSettings) -> RestorePoint:
@@ -69,7 +71,8 @@ def select_listed(context: BackupContext, options: PointSettings) -> RestorePoin
     if query is None:
         return _named_point(context, options)
     context.progress.stage("list_backups")
-    point = select(read_catalog(context.objects, query.cluster_id), query)
+    now_us = time.time_ns() // 1000
+    point = select(read_catalog(context.objects, query.cluster_id), query, now_us)
     _log_selection(context, point)
     return point._replace(manifest=_full_manifest(context, point, options.manifest_sha256))
 
@@ -90,16 +93,18 @@ def select_readable(
     query: RestoreQuery,
     sha256: str = "",
     inspect: Inspect = lambda _: None,
+    *,
+    now_us: int = 0,
 ) -> RestorePoint:
-    """Select a point, skipping the backups that turn out to be damaged or archived."""
-    point = select(catalog, query)
+    """Like `select`, but skip the backups that turn out to be damaged or archived."""
+    point = select(catalog, query, now_us)
     while isinstance(checked := _read_back(context, point, sha256, inspect), Exception):
         state = "damaged" if isinstance(checked, Corrupt) else "archived"
         why = checked.detail if isinstance(checked, Corrupt) else str(checked)
         context.progress.stage("backup_skipped", error=why)
         catalog = catalog.without(point.manifest, f"{state}: {why}")
         try:
-            point = select(catalog, query)
+            point = select(catalog, query, now_us)
         except TargetUnreachable as error:
             detail = f"{why}; {error.detail}"
             if isinstance(checked, Corrupt):

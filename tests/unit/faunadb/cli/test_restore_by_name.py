@@ -3,6 +3,7 @@
 import json
 import signal
 import threading
+import time
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -32,6 +33,7 @@ from support.job_results import example
 @pytest.fixture
 def orders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> History:
     monkeypatch.setattr(signal, "signal", lambda *_: None)  # keep the test runner's handlers
+    monkeypatch.setattr(time, "time_ns", lambda: minute(3.5) * 1000)
     history = History(FolderObjectStore(tmp_path / "store"))
     history.write(1, 2).backup("b2", 2.5)
     history.write(3).archive(1, 4)
@@ -103,6 +105,22 @@ def test_corrupt_backup_is_skipped_unless_it_is_named_or_the_only_one(
     assert ["incomplete or damaged backups were skipped: b3"] == restored["warnings"]
     overwrite(orders, orders.backup("b2", 2.5))
     assert 78 == restore(tmp_path, "--dry-run").exit_code
+
+
+@pytest.mark.parametrize("mode", [("--dry-run",), ()])
+@pytest.mark.parametrize(
+    ("now", "target", "is_reported"),
+    [(9.5, "latest", False), (11, "latest", True), (11, "2027-01-15T08:03:00Z", False)],
+)
+def test_latest_reports_the_end_of_an_archive_that_has_stopped(
+    tmp_path, orders, monkeypatch, *, mode, now, target, is_reported
+) -> None:
+    orders.read_point(4, 9)
+    monkeypatch.setattr(time, "time_ns", lambda: minute(now) * 1000)
+
+    restored = result(restore(tmp_path, f"--target-time={target}", *mode))
+
+    assert is_reported == ("ends at 2027-01-15T08:09:00Z" in str(restored.get("warnings")))
 
 
 @pytest.mark.usefixtures("orders")

@@ -56,6 +56,7 @@ def orders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     append(history, RemoveVersions(minute(20), (key(1, 1), key(5, 3), key(6, 3))))
     write(history, 40, {7: None})
     history.archive(1, len(history.log))
+    history.read_point(len(history.log), 60)
 
 
 def warnings(tmp_path: Path, *arguments: str) -> list[str]:
