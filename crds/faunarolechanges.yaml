@@ -115,10 +115,11 @@ spec:
               targetTime:
                 description: >-
                   For `Failover`: apply no transaction after this time (RFC 3339). The request
-                  fails if the standby has already passed it.
+                  fails if the standby has already passed it. `latest` applies all. A delayed
+                  standby requires this field.
                 type: string
                 maxLength: 40
-                pattern: ^2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)$
+                pattern: ^(latest|2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d))$
               force:
                 description: >-
                   For `Failover`: proceed with the data that the standby has if it has no source,

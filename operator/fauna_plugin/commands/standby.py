@@ -130,7 +130,8 @@ def demote(kubectl: Kubectl, name: str, timeout_s: int, *, force: bool, no_wait:
     "--target-time",
     default="",
     metavar="TIME",
-    help="Apply no transaction after this time, such as 2026-11-22T10:00:00Z.",
+    help="Apply no transaction after this time, such as 2026-11-22T10:00:00Z. A delayed standby "
+    "requires a time, or latest to apply all.",
 )
 @click.option(
     "--force",

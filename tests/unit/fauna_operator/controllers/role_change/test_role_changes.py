@@ -289,6 +289,24 @@ def test_failover_bounds_its_loss_and_replay_does_not_void_the_code(
     assert {"after": after} == env.change_status("r")["consent"]["loss"]
 
 
+@pytest.mark.parametrize("force", [False, True])
+def test_delayed_standby_applies_everything_only_if_the_failover_asks_for_it(
+    starts: Starts, *, force: bool
+) -> None:
+    env = copy.deepcopy(starts["Failover"])
+    resource(env)["spec"]["standby"]["delay"] = "1h"
+    env.request_change("implicit", "Failover", force=force)
+    tick(env, 3)
+    assert "Failed" == env.change_status("implicit")["phase"]
+    assert "set targetTime" in env.change_status("implicit")["message"]
+    assert [] == env.promotion_requests
+
+    confirmed(env, "explicit", "Failover", targetTime="latest", force=force)
+    tick_until(env, "explicit", "Completed")
+
+    assert {0} == {body["target_ts"] for body in env.promotion_requests}
+
+
 def change_source(env: StandbyEnvironment) -> None:
     set_standby(env, {"source": {**SOURCE, "clusterName": "north/orders"}})
 

@@ -9,13 +9,14 @@ from fauna_operator.model.api.units import epoch, exact_iso
 from fauna_operator.model.desired import Desired
 from fauna_operator.model.names import PRIMARY
 from fauna_operator.model.observed import FencingRecord
+from fauna_operator.model.restores import LATEST
 
 FENCING_OPERATIONS = (RoleOperation.SET_FENCING, RoleOperation.OVERRIDE_LEASE)
 
 
 def target_micros(spec: RoleChangeSpec) -> int:
     """Return `targetTime` in Unix microseconds, or 0. Raises `ValueError` if it is no date."""
-    return round(epoch(spec.target_time) * 1e6) if spec.target_time else 0
+    return 0 if spec.target_time in ("", LATEST) else round(epoch(spec.target_time) * 1e6)
 
 
 def refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -> str:
@@ -69,6 +70,16 @@ def _standby_refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -
         if spec.operation == RoleOperation.FAILOVER:
             advice += ", undo the demotion, or set force to use only the data that the cluster has"
         return f"the operation {spec.operation} reads the store of a source; {advice}"
+    return _target_refusal(spec, desired)
+
+
+def _target_refusal(spec: RoleChangeSpec, desired: Desired) -> str:
+    is_delayed = desired.spec.standby_source is not None and desired.spec.standby_delay_s
+    if spec.operation == RoleOperation.FAILOVER and is_delayed and not spec.target_time:
+        return (
+            "the failover would apply the transactions that spec.standby.delay holds back; set "
+            "targetTime (--target-time) to a time before the mistake, or to latest to apply all"
+        )
     try:
         target_micros(spec)
     except ValueError as error:
