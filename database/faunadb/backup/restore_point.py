@@ -15,13 +15,13 @@ from typing import NamedTuple
 from faunadb.backup.archive_format import TargetUnreachable, describe_refused
 from faunadb.backup.catalog import Backup, Catalog, Timeline, began_us
 from faunadb.backup.manifest import LOG, Manifest
-from faunadb.backup.replay import LATER_TIME_ADVICE, Target
+from faunadb.backup.replay import LATER_TIME_ADVICE, Target, parse_time
 from faunadb.model.times import format_micros
 
 # Transaction times run ahead of the clock for a while after a restore. A timeline counts as
 # concurrent with its successor only if its transactions continue for longer than this.
 OVERLAP_US_MAX = 600_000_000
-CLOCK_LEAD_DURATION_US = 1_200_000_000  # how long they run ahead after a restore in place
+CLOCK_LEAD_DURATION_US = 4_200_000_000  # how long they run ahead after three restores in a row
 LISTED_MAX = 6  # items in one message, which must fit in a container's termination message
 
 
@@ -84,6 +84,21 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
 def backup_for_latest(backups: Sequence[Backup]) -> Backup:
     """Return the backup of a timeline from which its latest point is restored."""
     return max(backups, key=lambda each: (each.last_index, _preference(each)))
+
+
+def clock_warnings(manifests: Sequence[Manifest], ts_us: int) -> list[str]:
+    """Return a warning if a wall-clock time may select an older state of these backups."""
+    followed_restore = any(
+        ts_us < parse_time(each.created) + CLOCK_LEAD_DURATION_US
+        for each in manifests
+        if each.incarnation > 1 and not each.open_for_clients
+    )
+    text = (
+        "the target is soon after an earlier restore, when cluster time may have been ahead of the"
+        " wall clock by up to 80 s for each restore; a time from a clock selects a state that is"
+        " older by that much, so use a transaction time, such as a document's ts"
+    )
+    return [text] if followed_restore else []
 
 
 def has_name(timeline: Timeline, name: str) -> bool:
@@ -289,17 +304,8 @@ def _unreachable_time(
 
 
 def _clock_warnings(timelines: Sequence[Timeline], backup: Backup, ts_us: int) -> list[str]:
-    """Return a warning if a wall-clock time selects an older state than the user expects."""
     timeline = next(each for each in timelines if backup in each.backups)
-    followed_restore = timeline.incarnation.number > 1 and any(
-        not each.manifest.open_for_clients and ts_us < each.created_us + CLOCK_LEAD_DURATION_US
-        for each in timeline.backups
-    )
-    text = (
-        "the target is soon after an earlier restore, when cluster time was up to a minute ahead of"
-        " the wall clock; if it is not a transaction time, writes made before it can be missing"
-    )
-    return [text] if followed_restore else []
+    return clock_warnings([each.manifest for each in timeline.backups], ts_us)
 
 
 def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Backup) -> list[str]:

@@ -13,7 +13,7 @@ from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Catalog, read_catalog
 from faunadb.backup.create import BackupContext
 from faunadb.backup.parts import Pair
-from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
+from faunadb.backup.restore_point import RestorePoint, RestoreQuery, clock_warnings, select
 from faunadb.backup.standby.source import seed_catalog
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import ObjectArchived, Subfolder, record_damage
@@ -81,7 +81,9 @@ def _named_point(context: BackupContext, options: PointSettings) -> RestorePoint
         advice = "restore another one, or recover it with faunadb backup keep"
         why = f"backup {ids[1]} has expired and will be deleted; {advice}"
         fail(1, "no_backup", why, is_permanent=True)
-    return RestorePoint(found, options.target)
+    ts_us = options.target.ts_us
+    warnings = clock_warnings([found], ts_us) if ts_us else []
+    return RestorePoint(found, options.target, tuple(warnings))
 
 
 def select_readable(

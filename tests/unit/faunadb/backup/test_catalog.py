@@ -252,11 +252,11 @@ def test_time_soon_after_a_restore_warns_that_cluster_time_was_ahead(
 ) -> None:
     restored = orders.restored_to(3)
     restored.backup("base", 10, is_open=False)
-    restored.write(11, 12, 40).archive(4, 6)
+    restored.write(11, 12, 90).archive(4, 6)
 
-    texts = [warnings(objects, target=Target(ts_us=minute(at))) for at in (5, 11.5, 35)]
+    texts = [warnings(objects, target=Target(ts_us=minute(at))) for at in (5, 11.5, 35, 85)]
 
-    assert [False, True, False] == ["ahead of the wall clock" in text for text in texts]
+    assert [False, True, True, False] == ["ahead of the wall clock" in text for text in texts]
 
 
 @pytest.mark.usefixtures("orders")

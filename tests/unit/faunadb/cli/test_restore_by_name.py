@@ -392,6 +392,19 @@ def test_blocked_archive_check_reports_the_backup_and_exits_with_0(
     assert ("new", "Incomplete") == (reported["backup_id"], reported["archive"])
 
 
+def test_time_after_a_named_base_backup_warns_that_cluster_time_was_ahead(
+    tmp_path: Path, orders: History
+) -> None:
+    restored = orders.restored_to(3)
+    restored.backup("base", 10, is_open=False)
+    restored.write(11, 12).archive(4, 5)
+    named = f"--from-cluster-id={CLUSTER_ID}", "--backup-id=base"
+
+    found = result(restore(tmp_path, "--dry-run", *named, "--target-time=2027-01-15T08:11:30Z"))
+
+    assert ["ahead of the wall clock" in text for text in found["warnings"]] == [True]
+
+
 def find(tmp_path: Path, name: str, *arguments: str) -> Any:
     return result(run(tmp_path, "find-cluster", name, "--watch=0", *arguments))
 
