@@ -416,6 +416,22 @@ def test_key_that_no_longer_exists_is_issued_again(shop: Scenario) -> None:
     assert 200 == shop.query("1", shop.secret()).status
 
 
+def test_key_that_a_restore_brings_back_gets_no_overlap(shop: Scenario) -> None:
+    old, old_id = shop.secret(), shop.query("Key.all().first()!.id").data
+    shop.spec["keys"][0]["rotationRequestedAt"] = ROTATED
+    shop.converge()
+    # Return the keys and their records to the state before the rotation.
+    shop.query("Key.all().forEach(k => if (k.ttl == null) k.delete() else k.update({ ttl: null }))")
+    records = f'{{ data: {{ {RECORDS}: {{ "{old_id}": {{ name: "app" }} }} }} }}'
+    database = f'Database.byName("{shop.database}")!'
+    shop.query(f"{database}.update({{ data: null }}).update({records})", SECRET)
+    assert 200 == shop.query("1", old).status
+
+    shop.converge()
+
+    assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+
+
 def test_foreign_secret_is_not_overwritten(new: Scenario) -> None:
     before = copy.deepcopy(new.put("Secret", "shop-app", data={"password": "cGFzcw=="}))
 

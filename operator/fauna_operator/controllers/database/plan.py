@@ -26,6 +26,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from fauna_operator.controllers.database.model import (
+    ENDPOINT_ENTRY,
     AbandonSchema,
     Action,
     CommitSchema,
@@ -36,6 +37,7 @@ from fauna_operator.controllers.database.model import (
     IssueKey,
     Key,
     KeyRecord,
+    KeySecret,
     Observation,
     Origin,
     Plan,
@@ -315,12 +317,29 @@ def _records(
         for key in keys:
             record = records[key.id] = contents.records.get(key.id, KeyRecord(spec.name))
             if record.revoke_at or (can_supersede and key.id != held_id):
-                latest = now + whole_seconds(spec.overlap)
+                is_revived = not record.revoke_at and _is_revived(key, secret, observed, contents)
+                latest = now if is_revived else now + whole_seconds(spec.overlap)
                 superseded.append((min(record.revoke_at or latest, latest), key.id))
         for position, (revoke_at, key_id) in enumerate(sorted(superseded, reverse=True)):
             is_surplus = position >= SUPERSEDED_KEYS_MAX
             records[key_id] = KeyRecord(spec.name, min(revoke_at, now) if is_surplus else revoke_at)
     return records
+
+
+def _is_revived(
+    key: Key, secret: KeySecret | None, observed: Observation, contents: Contents
+) -> bool:
+    """Return whether a restore has undone the replacement of a key, which may have leaked.
+
+    The Secret then has a later key of the same cluster, of which the database has no record. IDs
+    increase with time. A key that another site has issued meanwhile is later than the Secret's.
+    """
+    return (
+        secret is not None
+        and secret.key_id not in contents.records
+        and (len(key.id), key.id) < (len(secret.key_id), secret.key_id)
+        and secret.address.get(ENDPOINT_ENTRY) == observed.address.get(ENDPOINT_ENTRY)
+    )
 
 
 def _key(
