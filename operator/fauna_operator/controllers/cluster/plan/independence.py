@@ -98,6 +98,10 @@ def _is_scale_down(rule: str, actions: tuple[Action, ...]) -> bool:
     )
 
 
+def _applies_network_policy(action: Action) -> bool:
+    return isinstance(action, Apply) and action.manifest["kind"] == "NetworkPolicy"
+
+
 def _remedy(action: Action, cause: Refusal) -> str:
     """Return the sentence that explains how to do without a rejected object, or ""."""
     if not isinstance(action, Apply) or cause.reason not in REJECTIONS:
@@ -148,6 +152,8 @@ class HeldWork:
         declared = INDEPENDENCE.get(rule, UNDECLARED)
         if self._is_new_cluster and cause.reason == Reason.NAME_CONFLICT:
             declared = UNDECLARED  # the cluster can take another name only while it has no data
+        if self._is_new_cluster and any(map(_applies_network_policy, actions)):
+            declared = UNDECLARED  # no member starts with its ports unguarded
         self._causes |= dict.fromkeys(declared.dependents, cause)
         self._waiting.setdefault(cause.message, []).append(
             declared.work + _remedy(actions[0], cause)

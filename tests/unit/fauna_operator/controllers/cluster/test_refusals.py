@@ -337,3 +337,20 @@ def test_successor_may_use_exactly_the_quota_that_the_old_pod_frees(
 
     assert is_resolved_by_deleting(pod, over_quota(resource, f"{freed}m", "4", "4"))
     assert not is_resolved_by_deleting(pod, over_quota(resource, f"{freed + 1}m", "4", "4"))
+
+
+def test_new_cluster_starts_no_member_without_its_network_policy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    env = new_environment(replicas=1)
+    patch = env.patch
+
+    async def admit(manifest: Object, **options: bool) -> Object:
+        if manifest["kind"] == "NetworkPolicy":
+            raise Refused("denied by policy", code="403")
+        return await patch(manifest, **options)
+
+    monkeypatch.setattr(env, "patch", admit)
+    asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
+
+    assert [] == [name for kind, name in env.objects if kind == "Pod"]
