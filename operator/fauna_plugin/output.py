@@ -235,8 +235,9 @@ def restore_point_lines(resource: Object) -> Iterator[str]:
 
 
 def consent_text(message: str, status: RestoreStatus) -> str:
-    """Return the terms of a restore, followed by the warnings of its validation."""
-    return "\n".join([message, *(f"warning: {warning}" for warning in status.warnings)])
+    """Return the terms of a restore, followed by the warnings that they lack."""
+    warnings = (f"warning: {each}" for each in status.warnings if each not in message)
+    return "\n".join([message, *warnings])
 
 
 def has_ended(resource: Object) -> bool:

@@ -6,6 +6,7 @@ quorum recovery back in the phase AwaitingConsent, once it has found a survivor.
 """
 
 import hashlib
+from collections.abc import Sequence
 from typing import TypedDict, Unpack
 
 import msgspec
@@ -25,7 +26,7 @@ from fauna_operator.model.conditions import condition_status, conditions, readin
 from fauna_operator.model.consent import History, Subject, consent_request
 from fauna_operator.model.desired import bootstrap_ids
 from fauna_operator.model.enums import AnyReason, RestorePhase
-from fauna_operator.model.limits import bounded
+from fauna_operator.model.limits import bounded, truncated
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.references import referenced_name
@@ -42,6 +43,7 @@ CLUSTER_OWNED_PHASES = frozenset(
 )
 
 
+TERMS_BYTES_MAX = 750  # leaves room in a message for the code and the next command
 LATEST = "latest"  # as a target time: the latest recoverable point
 CONSENT_LIFETIME_S = 3_600
 
@@ -224,8 +226,11 @@ class RestoreChanges(TypedDict, total=False):
     database: RestoredDatabase | None
 
 
-def awaiting_consent(subject: Subject, loss: Loss, terms: str, now: float) -> RestoreChanges:
+def awaiting_consent(
+    subject: Subject, loss: Loss, terms: str, now: float, warnings: Sequence[str] = ()
+) -> RestoreChanges:
     """Return the status fields with which a restore offers its only consent."""
+    terms = truncated(terms + "".join(f" Warning: {each}." for each in warnings), TERMS_BYTES_MAX)
     consent = subject.offer(loss, terms, now + CONSENT_LIFETIME_S)
     return {
         "phase": RestorePhase.AWAITING_CONSENT,

@@ -101,7 +101,7 @@ def report(request: RestoreRequest, observed: Observation, job: Job, now: float)
         return update_status(request, now, **changes)
     loss = Loss(items=(f"the present contents of database {request.database_path}",))
     subject = request.subject(*observed.target.situation)
-    consent = awaiting_consent(subject, loss, f"The {terms}.", now)
+    consent = awaiting_consent(subject, loss, f"The {terms}.", now, changes["warnings"])
     return update_status(request, now, **(changes | consent))
 
 

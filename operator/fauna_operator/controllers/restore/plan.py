@@ -466,7 +466,8 @@ def _consent_offer(
     if estimate:
         terms += f" The cluster will be down for about {estimate}."
     subject = request.subject(*target.situation)
-    return awaiting_consent(subject, loss, terms, now)
+    warnings = updated_warnings(request.status.warnings, result.warnings)
+    return awaiting_consent(subject, loss, terms, now, warnings)
 
 
 def _await_consent(request: RestoreRequest, observed: Observation, now: float) -> Step:

@@ -5,8 +5,10 @@ import asyncio
 import pytest
 
 from fauna_operator.model import names
+from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.objects import Manifest
-from fauna_plugin.output import progress, restore_point_lines
+from fauna_plugin.output import consent_text, progress, restore_point_lines
 from support.k8s.fake_cluster import NAME, NAMESPACE
 from support.k8s.fake_restore import (
     EXTERNAL,
@@ -74,6 +76,10 @@ def test_restore_in_place_warns_before_consent_and_updates_the_count(source: Man
     env.request_restore(source, "back", safetyBackup=False)
     run(env)
     assert_reported(env, "AwaitingConsent", GAP, PREDICTED)
+    status = stored_status(env.objects[RESTORE, "back"], RestoreStatus)
+    assert status.consent is not None
+    assert GAP in status.consent.message
+    assert 1 == consent_text(status.consent.message, status).count(GAP)
 
     env.confirm_restore("back")
     run(env)
