@@ -1385,10 +1385,11 @@ spec:
                       an earlier cluster with the same namespace and name. `Stop` waits and
                       reports what was found. `Restore` restores the latest point of the newest
                       such cluster once that has stopped archiving, and accepts the loss of
-                      later writes. With both, the cluster starts empty if there is no such
-                      data, and waits while the store cannot be read. `Ignore` starts empty,
-                      but needs `spec.confirm` if the store cannot be read or the earlier cluster
-                      had another role. The field can be changed while the cluster waits.
+                      later writes, but needs `spec.confirm` if the store shows any. With both,
+                      the cluster starts empty if there is no such data, and waits while the
+                      store cannot be read. `Ignore` starts empty, but needs `spec.confirm`
+                      if the store cannot be read or the earlier cluster had another role. The
+                      field can be changed while the cluster waits.
                     type: string
                     enum:
                     - Stop
@@ -1612,9 +1613,9 @@ spec:
               confirm:
                 description: >-
                   The code from `status.consent`. It lets a new cluster start although an earlier
-                  cluster with its name had another role, or that role is unknown. A code is
-                  valid for only one object, so it has no effect if the manifest is applied
-                  again later.
+                  cluster with its name had another role, that role is unknown, or some of its
+                  writes cannot be restored. A code is valid for only one object, so it has
+                  no effect if the manifest is applied again.
                 type: string
                 maxLength: 48
                 pattern: ^[a-z][-a-z]*-[0-9a-f]{10}$

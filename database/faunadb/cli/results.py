@@ -125,6 +125,7 @@ class SearchResult(Struct, frozen=True):
     source: FoundSource | UnsetType = UNSET  # if it is restorable
     role: Role | UnsetType = UNSET  # if it is restorable, or found with `--role-only`
     has_moved: bool | UnsetType = UNSET  # with `role`: whether another store may have a later one
+    loss: str | UnsetType = UNSET  # with `source`: why it lacks writes that the store shows, or ""
 
 
 class DryRunResult(Struct, frozen=True):

@@ -1,5 +1,7 @@
 """The command `faunadb backup find-cluster`, which searches a store for a cluster's name."""
 
+from contextlib import suppress
+
 from faunadb.backup import replay
 from faunadb.backup.archive_format import TargetUnreachable, describe_refused
 from faunadb.backup.catalog import Catalog, read_catalog
@@ -40,10 +42,13 @@ def run_find_cluster(values: Values) -> None:
             return SearchResult("archiving", f"{found}; {active.folder} is still archiving")
         try:
             query = RestoreQuery(name, accept_data_loss=True)
-            point = select_readable(context, _authenticated(context, namesakes, query), query)
+            catalog = _authenticated(context, namesakes, query)
+            point = select_readable(context, catalog, query)
             role = role_of_name(context, options, name) or Role()
             source = _as_source(context, point)
-            return SearchResult("restorable", found, source, role, _name_has_moved(options, name))
+            moved = _name_has_moved(options, name)
+            loss = _loss(catalog, name, point)
+            return SearchResult("restorable", found, source, role, moved, loss)
         except (TargetUnreachable, Corrupt) as error:
             return SearchResult("failed", f"{found}, but cannot restore it: {error.detail}")
 
@@ -53,7 +58,7 @@ def run_find_cluster(values: Values) -> None:
 def _authenticated(context: BackupContext, namesakes: Catalog, query: RestoreQuery) -> Catalog:
     """Return what the keys confirm of the namesakes. Raises `TargetUnreachable` or `Corrupt`.
 
-    Nobody consents to this restore, so a refused object that may be newer stops it.
+    A refused object that may be newer stops the restore, because its loss cannot be stated.
     """
     claimed = select(namesakes, query)
     ids = claimed.manifest.cluster_id, claimed.manifest.backup_id
@@ -69,6 +74,15 @@ def _authenticated(context: BackupContext, namesakes: Catalog, query: RestoreQue
         (),
         tuple(key for folder in sorted(folders) for key in catalog.refused_in(folder)),
     )
+
+
+def _loss(catalog: Catalog, name: str, point: RestorePoint) -> str:
+    """Return why `point`, which was read back, lacks writes that the store shows, or ""."""
+    with suppress(TargetUnreachable):
+        if select(catalog, RestoreQuery(name)).target == point.target:
+            return ""
+    last = format_micros(catalog.timelines[-1].last_ts)
+    return "; ".join((f"the last transaction that the store shows is at {last}", *point.warnings))
 
 
 def role_of_name(context: BackupContext, options: StoreSettings, name: str) -> Role | None:

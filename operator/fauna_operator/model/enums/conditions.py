@@ -217,7 +217,7 @@ class Reason(StrEnum):
     BUILDING_INDEXES = "BuildingIndexes"
     CLUSTER_IS_STANDBY = "ClusterIsStandby"
     CLUSTER_NOT_FOUND = "ClusterNotFound"
-    DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
+    DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"  # also of a new FaunaCluster
     DATABASE_MISSING = "DatabaseMissing"
     DATABASE_MOVED = "DatabaseMoved"
     DATABASE_NOT_WRITABLE = "DatabaseNotWritable"

@@ -100,6 +100,7 @@ class SearchResult(msgspec.Struct, frozen=True):
     source: BootstrapSource | None = None  # if it is restorable
     role: ClusterRole | None = None  # the latest one, if it is restorable or only that was asked
     has_moved: bool = False  # the earlier cluster has changed to another store since that role
+    loss: str = ""  # why `source` lacks writes that the store shows
 
 
 class InspectionResult(msgspec.Struct, frozen=True):

@@ -444,6 +444,38 @@ def test_namesake_is_restored_from_another_backup_if_one_is_damaged(
     assert ("b2", "2027-01-15T08:03:00Z") == (source["backupID"], source["time"])
 
 
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        ("none", ""),
+        ("replaceable backup", ""),
+        ("gap", "entries 5 to 5 are missing"),
+        ("last segment", "is damaged"),
+        ("earlier segment", "stops before a damaged segment"),
+        ("last backup", "skipped: b4"),
+    ],
+)
+def test_namesake_reports_the_writes_that_its_restore_leaves_out(
+    tmp_path: Path, orders: History, fault: str, cause: str
+) -> None:
+    if fault == "replaceable backup":
+        overwrite(orders, orders.backup("b3", 3.5))
+    elif fault == "last backup":
+        overwrite(orders, orders.write(4).backup("b4", 4.5))
+    elif fault == "gap":
+        orders.write(4, 5).archive(6, 6)
+    elif "segment" in fault:
+        overwrite(orders, orders.write(4).archive(5, 5))
+    if fault == "earlier segment":
+        orders.write(5).archive(6, 6)
+
+    found = find(tmp_path, "shop/orders", "--for-restore")
+
+    assert "2027-01-15T08:03:00Z" == found["source"]["time"]
+    assert bool(cause) == bool(found["loss"])
+    assert cause in found["loss"]
+
+
 def test_namesake_is_restored_up_to_a_damaged_segment(tmp_path: Path, orders: History) -> None:
     overwrite(orders, orders.write(4).archive(5, 5))
 

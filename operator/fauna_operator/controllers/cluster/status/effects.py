@@ -45,6 +45,7 @@ EFFECTS: dict[AnyReason, Effect] = {
     Reason.CHECKING_BACKUPS: Effect(Reason.BOOTSTRAPPING, awaits_pod=True),
     Reason.CLAIM_ABANDONED: Effect(stalls=True),
     Reason.CREATE_REFUSED: Effect(halts=True),
+    Reason.DATA_LOSS_NOT_CONFIRMED: Effect(halts=True, stalls=True),
     Reason.DISK_FULL: Effect(stalls=True),
     Reason.DRAINING: Effect(
         Reason.SCALING, OperationStep.DRAIN, OperationType.REMOVE_MEMBER, is_transient=True

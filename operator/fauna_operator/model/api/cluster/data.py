@@ -63,10 +63,10 @@ class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
     """What a new cluster does if the store in `spec.backup` holds the data of an earlier cluster
     with the same namespace and name. `Stop` waits and reports what was found. `Restore` restores
     the latest point of the newest such cluster once that has stopped archiving, and accepts the
-    loss of later writes. With both, the cluster starts empty if there is no such data, and waits
-    while the store cannot be read. `Ignore` starts empty, but needs `spec.confirm` if the store
-    cannot be read or the earlier cluster had another role. The field can be changed while the
-    cluster waits."""
+    loss of later writes, but needs `spec.confirm` if the store shows any. With both, the cluster
+    starts empty if there is no such data, and waits while the store cannot be read. `Ignore` starts
+    empty, but needs `spec.confirm` if the store cannot be read or the earlier cluster had another
+    role. The field can be changed while the cluster waits."""
 
 
 class Archive(msgspec.Struct, frozen=True, rename="camel"):

@@ -176,8 +176,8 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
 
     confirm: Annotated[ConsentCode, OPTIONAL] = ""
     """The code from `status.consent`. It lets a new cluster start although an earlier cluster with
-    its name had another role, or that role is unknown. A code is valid for only one object, so it
-    has no effect if the manifest is applied again later."""
+    its name had another role, that role is unknown, or some of its writes cannot be restored. A
+    code is valid for only one object, so it has no effect if the manifest is applied again."""
 
     paused: bool = False
     """Pause reconciliation. The operator changes nothing but continues to update the status."""

@@ -76,6 +76,36 @@ def test_store_that_the_predecessor_had_left_is_not_restored_without_consent() -
     assert not any(kind == PVC for kind, _ in env.objects)
 
 
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize(
+    ("evidence", "reason"),
+    [({}, "DataLossNotConfirmed"), ({"has_moved": True}, "RoleNotConfirmed")],
+)
+def test_writes_that_the_store_shows_are_left_out_only_with_consent(
+    evidence: Manifest, reason: str
+) -> None:
+    """`spec.confirm` holds one code, so that code must also cover a doubt about the role."""
+    found = {"state": "restorable", "source": SOURCE, "loss": "a gap", **evidence}
+    env = run("Restore", found)
+    assert reason == conditions(env)["Ready"][1]
+    assert not any(kind == PVC for kind, _ in env.objects)
+    cluster = env.objects[names.KIND, NAME]
+    consent = cluster["status"]["consent"]
+    assert {"after": SOURCE["time"]} == consent["loss"]
+    assert "a gap" in consent["message"]
+
+    cluster["spec"]["confirm"] = consent["code"]
+    cluster["metadata"]["generation"] += 1
+    env.namesake = found | {"source": SOURCE | {"time": "2025-01-01T00:00:00Z"}}
+    assert reason == settle(env), "the code does not cover a greater loss"
+
+    cluster = env.objects[names.KIND, NAME]
+    cluster["spec"]["confirm"] = cluster["status"]["consent"]["code"]
+    cluster["metadata"]["generation"] += 1
+    settle(env)
+    assert "b1" == env.objects[names.KIND, NAME]["status"]["restored"]["backupID"]
+
+
 def expire(env: RestoreEnvironment, job: str) -> int:
     """Delete a finished Job as Kubernetes does, and return the seconds that Kubernetes waits."""
     return int(env.objects.pop(("Job", f"{NAME}-{job}"))["spec"]["ttlSecondsAfterFinished"])

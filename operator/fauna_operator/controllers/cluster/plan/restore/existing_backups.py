@@ -43,7 +43,11 @@ OBSTACLES = {
         "Correct the cause, and the check is repeated automatically",
     ),
 }
-OBSTACLE_REASONS = (*(reason for reason, _ in OBSTACLES.values()), Reason.ROLE_NOT_CONFIRMED)
+OBSTACLE_REASONS = (
+    *(reason for reason, _ in OBSTACLES.values()),
+    Reason.DATA_LOSS_NOT_CONFIRMED,
+    Reason.ROLE_NOT_CONFIRMED,
+)
 
 
 def check_backups(view: View) -> SearchResult | Outcome:

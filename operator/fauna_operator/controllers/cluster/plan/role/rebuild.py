@@ -89,31 +89,53 @@ def initial_role(
     elif found.state == "failed":
         doubt = f"the role of an earlier cluster with this name is unknown: {found.detail}"
     elif latest is None:
-        return None if is_primary else NEW_STANDBY
+        return _await_loss_consent(view, found) or (None if is_primary else NEW_STANDBY)
     elif latest == ClusterRole() and is_primary:
-        return None
+        return _await_loss_consent(view, found)
     # A primary that was never promoted has not had a standby's manifest, so it has been replaced.
     elif latest.is_primary == is_primary or (is_rebuilt and (latest.history or is_primary)):
-        return latest
+        return _await_loss_consent(view, found) or latest
     else:
         was, change = ("primary", "remove") if latest.is_primary else ("standby", "set")
         doubt = (
             f"an earlier cluster with this name was a {was}; to keep that, {change} spec.standby"
         )
     is_known = found.state != "failed" and not is_outdated
-    return _chosen_role(view, latest or ClusterRole(), doubt, is_known=is_known)
+    return _chosen_role(view, found, latest or ClusterRole(), doubt, is_known=is_known)
+
+
+def _loss_terms(found: SearchResult) -> tuple[Loss, str]:
+    """Return the known writes that the selected point leaves out, and a sentence about them."""
+    if found.source is None or not found.loss:
+        return Loss(), ""
+    after = found.source.time
+    return Loss(after), f"The earlier cluster's writes after {after} would be lost: {found.loss}."
+
+
+def _await_loss_consent(view: View, found: SearchResult) -> Outcome | None:
+    """Return the request for consent to leave out known writes, or None if none is due."""
+    loss, terms = _loss_terms(found)
+    if not terms:
+        return None
+    subject = Subject("restore", view.desired.uid, ("", "", 0), "", found.source)
+    waiting = view.require_consent(subject, loss, terms, Reason.DATA_LOSS_NOT_CONFIRMED)
+    return None if waiting == NOTHING else waiting
 
 
 def _chosen_role(
-    view: View, latest: ClusterRole, doubt: str, *, is_known: bool
+    view: View, found: SearchResult, latest: ClusterRole, doubt: str, *, is_known: bool
 ) -> ClusterRole | Outcome:
-    """Return the role that the spec asks for once that is confirmed. It outranks all evidence."""
+    """Return the role that the spec asks for once that is confirmed. It outranks all evidence.
+
+    The code also covers any loss of writes, because `spec.confirm` holds only one.
+    """
+    loss, terms = _loss_terms(found)
     is_primary = view.desired.spec.standby is None
     effect = "a primary, although another may be running" if is_primary else "a read-only standby"
-    parameters = is_primary, is_known, latest.changed_us
+    parameters = is_primary, is_known, latest.changed_us, loss
     subject = Subject("start", view.desired.uid, ("", "", 0), latest.id, parameters)
-    question = f"{doubt}. The cluster would start as {effect}."
-    waiting = view.require_consent(subject, Loss(), question, Reason.ROLE_NOT_CONFIRMED)
+    question = f"{doubt}. The cluster would start as {effect}. {terms}".rstrip()
+    waiting = view.require_consent(subject, loss, question, Reason.ROLE_NOT_CONFIRMED)
     if waiting != NOTHING:
         return waiting
     changed_us = max(round(view.now * 1e6), latest.changed_us + 1)
