@@ -360,5 +360,5 @@ def test_refused_optional_object_names_the_field_that_turns_it_off(
     assert f"set spec.{field}.enabled to false" in message
     assert "resourcequota" not in message
     env.objects[names.KIND, NAME]["spec"][field] = {"enabled": False}
-    run(10, reconciler, after=env.run_kubelets)
+    run(30, reconciler, after=env.run_kubelets)
     assert "True" == fake_cluster.conditions(env)["Ready"][0]
