@@ -411,6 +411,19 @@ def test_blocked_archive_check_reports_the_backup_and_exits_with_0(
     assert ("new", "Incomplete") == (reported["backup_id"], reported["archive"])
 
 
+def test_time_after_a_named_base_backup_warns_that_cluster_time_was_ahead(
+    tmp_path: Path, orders: History
+) -> None:
+    restored = orders.restored_to(3)
+    restored.backup("base", 10, is_open=False)
+    restored.write(11, 12).archive(4, 5)
+    named = f"--from-cluster-id={CLUSTER_ID}", "--backup-id=base"
+
+    found = result(restore(tmp_path, "--dry-run", *named, "--target-time=2027-01-15T08:11:30Z"))
+
+    assert ["ahead of the wall clock" in text for text in found["warnings"]] == [True]
+
+
 def find(tmp_path: Path, name: str, *arguments: str) -> Any:
     return result(run(tmp_path, "find-cluster", name, "--watch=0", *arguments))
 
@@ -448,6 +461,38 @@ def test_namesake_is_restored_from_another_backup_if_one_is_damaged(
     source = find(tmp_path, "shop/orders", "--for-restore")["source"]
 
     assert ("b2", "2027-01-15T08:03:00Z") == (source["backupID"], source["time"])
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        ("none", ""),
+        ("replaceable backup", ""),
+        ("gap", "entries 5 to 5 are missing"),
+        ("last segment", "is damaged"),
+        ("earlier segment", "stops before a damaged segment"),
+        ("last backup", "skipped: b4"),
+    ],
+)
+def test_namesake_reports_the_writes_that_its_restore_leaves_out(
+    tmp_path: Path, orders: History, fault: str, cause: str
+) -> None:
+    if fault == "replaceable backup":
+        overwrite(orders, orders.backup("b3", 3.5))
+    elif fault == "last backup":
+        overwrite(orders, orders.write(4).backup("b4", 4.5))
+    elif fault == "gap":
+        orders.write(4, 5).archive(6, 6)
+    elif "segment" in fault:
+        overwrite(orders, orders.write(4).archive(5, 5))
+    if fault == "earlier segment":
+        orders.write(5).archive(6, 6)
+
+    found = find(tmp_path, "shop/orders", "--for-restore")
+
+    assert "2027-01-15T08:03:00Z" == found["source"]["time"]
+    assert bool(cause) == bool(found["loss"])
+    assert cause in found["loss"]
 
 
 def test_namesake_is_restored_up_to_a_damaged_segment(tmp_path: Path, orders: History) -> None:
