@@ -58,14 +58,15 @@ class _Names:
     others: set[str] = field(default_factory=set)  # may be secret strings, which no message shows
     has_computed: bool = False
 
-    def __contains__(self, name: str) -> bool:
-        return name in self.own or name in self.others
+    def includes(self, name: str | int, *, is_own: bool) -> bool:
+        """Return whether they may read `name` in a collection, which `is_own` if it is theirs."""
+        return name in self.others or (is_own and name in self.own)
 
 
 def check_migrations(rt: Runtime, issued_us: int, code: TokenCode, watched: list[_Path]) -> None:
     """Raise `OutdatedCursor` if a migration after `issued_us` took away a field of a token.
 
-    Code can follow references, so its names are compared with the migrations of every collection.
+    Code can follow references, so any name but an argument's is compared with every collection.
     """
     names = _names(rt, code)
     rt.charge(len(rt.schema.collections) >> 3)
@@ -80,7 +81,7 @@ def check_migrations(rt: Runtime, issued_us: int, code: TokenCode, watched: list
                 case Move(source=path) | Drop(path=path) | Split(path=path):
                     verb = _VERBS[type(step)]
                     is_watched = any(path[: len(w)] == w[: len(path)] for w in own_watched)
-                    if is_watched or path[-1] in names:
+                    if is_watched or names.includes(path[-1], is_own=is_own):
                         raise _taken("uses", coll, path, verb)
                     if names.has_computed:
                         raise _taken("computes a name, which may be", coll, path, verb)
@@ -110,14 +111,17 @@ def computed_fields_in(rt: Runtime, tree: Any) -> list[tuple[int, str]]:
     return [(coll, name) for coll, name in computed if name.encode() in encoded]
 
 
-def check_computed_fields(rt: Runtime, code: TokenCode, computed: list[Any]) -> None:
+def check_computed_fields(
+    rt: Runtime, code: TokenCode, computed: list[Any], watched: list[_Path]
+) -> None:
     """Raise `OutdatedCursor` if a token names a computed field that is gone, and would be null."""
     rt.charge(len(computed))
     for number, name in computed:
         coll = rt.schema.collections.get(number)
         if coll and name not in coll.computed_field_names:
             names = _names(rt, code)
-            if name in names or names.has_computed:
+            names.own.update(str(path[0]) for path in watched)
+            if names.includes(name, is_own=number in code.collections) or names.has_computed:
                 subject = f"the computed field `.{name}` of `{coll.name}`"
                 raise OutdatedCursor(f"It uses {subject}, which no longer exists.")
 

@@ -170,7 +170,7 @@ def _encrypt_token(
     charge_value(rt, [position, source], with_code=True)
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
-    computed = computed_fields_in(rt, tree)
+    computed = computed_fields_in(rt, [place, tree] if kind == "events" else tree)
     extras = [awaits_commit, computed] if computed else [True] * awaits_commit
     body = encode_value(
         [VERSION, kind, rt.schema.scope, context.incarnation, [*issuer_of(rt)],
@@ -231,11 +231,11 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
     position = decoder.decode(position)
+    watched = [tuple(path) for path in position] if kind == "events" else []
     if issued_us < rt.schema.last_migration_us:
-        watched = [tuple(path) for path in position] if kind == "events" else []
         check_migrations(rt, issued_us, decoder.code, watched)
     for computed in flags[1:2]:
-        check_computed_fields(rt, decoder.code, computed)
+        check_computed_fields(rt, decoder.code, computed, watched)
     return DecodedCursor(source, position, size, snapshot, issued_us, authors.context, privileges)
 
 

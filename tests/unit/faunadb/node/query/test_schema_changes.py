@@ -145,6 +145,38 @@ def test_renamed_computed_field_invalidates_only_the_tokens_that_use_it() -> Non
     assert 1 == len(store.data("Set.paginate(after).data", after=cursors[1]))
 
 
+def test_renamed_computed_field_invalidates_a_source_that_watches_it() -> None:
+    store = tickets("compute big = (.status != 'x')")
+    watching, other = (store.data(f"Ticket.all().eventsOn({path})") for path in (".big", ".status"))
+
+    push(store, f"{KEPT}; {INDEX}; compute large = (.status != 'x')")
+
+    assert "the computed field `.big` of `Ticket`" in feed(store, watching).get("invalid", "")
+    assert [] == feed(store, other)["events"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (TITLE, "migrations { drop .title }"),
+        (TITLE, f"{SUBJECT}; migrations {{ move .title -> .subject }}"),
+        ("compute title = (.status)", ""),
+    ],
+)
+def test_field_that_another_collection_loses_invalidates_no_token(before: str, after: str) -> None:
+    store = tickets(before)
+    own = store.data("Note.all().eventsOn(.title).where(.title == 'a')")
+    referring = store.data("Note.where(.ticket?.title == 'a').eventSource()")
+    store.data("[1, 2].forEach(_ => Note.create({ title: 'a' }))")
+    cursor = store.data("Note.all().map(n => n { title }).paginate(1).after")
+
+    push(store, f"{KEPT}; {INDEX}; {after}")
+
+    assert 2 == len(feed(store, own).get("events", ()))
+    assert [{"title": "a"}] == store.data("Set.paginate(after).data", after=cursor)
+    assert "`.title` of `Ticket`" in feed(store, referring)["invalid"]
+
+
 @pytest.mark.parametrize(("before", "after", "step", "verb"), MIGRATIONS)
 def test_migration_invalidates_only_the_cursors_that_name_its_field(
     before: str, after: str, step: str, verb: str
