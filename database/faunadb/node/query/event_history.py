@@ -2,12 +2,15 @@
 
 A role's predicate, a filter or a projection can read other documents at the time of an event. If
 their collection keeps less history than the event's, that read may miss versions. Such an event is
-therefore computed again with the oldest versions that are retained, and is valid if both agree.
-Both computations have the caller's privileges, so a difference reveals no hidden document.
+therefore computed again with the oldest retained versions of such collections, and is accepted if
+both agree. Both computations have the caller's privileges, so a difference reveals no hidden
+document.
+
+Note: both can be wrong alike, if a document has been deleted or no longer matches a condition.
 """
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import Schema
@@ -15,6 +18,41 @@ from faunadb.model.times import format_micros
 from faunadb.store.horizon import collection_horizon
 from faunadb.store.keyspace import keys
 from faunadb.store.transaction import QueryView
+
+# The reading methods of a view, and the position of the collection among their arguments.
+_COLLECTION_ARGUMENT = {
+    **dict.fromkeys(("get", "documents", "scan", "rows"), 0),
+    **dict.fromkeys(("scan_index", "index_rows", "lookups", "totals", "probe", "search"), 1),
+}
+
+
+class RetainedView:
+    """A `View` of the time `ts` that reads a collection at its horizon if that is later."""
+
+    def __init__(self, view: QueryView, ts: int, now_us: int) -> None:
+        self._base = view.at(ts)
+        self._views = {ts: self._base}
+        self._now_us = now_us
+
+    @property
+    def bytes_read(self) -> int:
+        return sum(view.bytes_read for view in self._views.values())
+
+    def __getattr__(self, name: str) -> Any:
+        if (position := _COLLECTION_ARGUMENT.get(name)) is None:
+            return getattr(self._base, name)
+
+        def read(*args: Any, **options: Any) -> Any:
+            return getattr(self._view_of(args[position]), name)(*args, **options)
+
+        return read
+
+    def _view_of(self, number: int) -> QueryView:
+        coll = self._base.schema.collections.get(number)
+        ts = max(self._base.snapshot_ts, collection_horizon(coll, self._now_us) if coll else 0)
+        if ts not in self._views:
+            self._views[ts] = self._base.at(ts)
+        return self._views[ts]
 
 
 class ShortHistory(NamedTuple):

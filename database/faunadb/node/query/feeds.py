@@ -18,6 +18,7 @@ filters out also take time to process.
 """
 
 from collections.abc import Callable
+from typing import cast
 
 import msgspec
 
@@ -56,7 +57,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.times import format_micros, format_time
 from faunadb.model.values import Time, resolved
-from faunadb.node.query.event_history import shortest_history
+from faunadb.node.query.event_history import RetainedView, shortest_history
 from faunadb.node.query.past_roles import PastRoles
 from faunadb.node.query.role_indexes import check_role_indexes, is_older_than_index
 from faunadb.node.query.routes import earliest, jwt_expiry_us
@@ -544,17 +545,24 @@ class _Page:
         after.charge(len(feed.schema.collections) >> 3)
         if (short := shortest_history(views, feed.schema, change.ts, feed.ts)) is None:
             return
-        later = self._runtime(feed.view.at(short.horizon_us))
-        later.past_snapshot, later.steps_left = after.past_snapshot, after.steps_left
+        old, new = self._retained(before), self._retained(after)
         try:
-            is_same = outcome == self._event(change, versions, later, later)
+            is_same = outcome == self._event(change, versions, old, new)
         except QueryError:
             is_same = outcome is _FAILED
         finally:
-            del later.planner
-            after.steps_left = later.steps_left
+            del old.planner, new.planner
+            before.steps_left, after.steps_left = old.steps_left, new.steps_left
         if not is_same:
             raise short.error()
+
+    def _retained(self, rt: Runtime) -> Runtime:
+        """Return a runtime like `rt` that reads the oldest retained versions, if they are later."""
+        view = RetainedView(self._feed.view, rt.view.snapshot_ts, self._feed.ts)
+        retained = self._runtime(cast("QueryView", view))
+        retained.past_snapshot, retained.steps_left = rt.past_snapshot, rt.steps_left
+        retained.epoch += 1 << 31  # A captured document must be read again.
+        return retained
 
     def _add(self, kind: EventType, data: bytes, stats: bytes) -> None:
         encoded = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (

@@ -20,6 +20,7 @@ READERS = [
     ("t => User.where(.team == t.team).nonEmpty()", "Task.all().map(.s)"),
     (True, "Task.where(.owner?.team == 'red').map(.s)"),
     (True, "Task.where(.owner.team == 'red').map(.s)"),
+    (True, "let me = Query.identity()!; Task.where(.team == me.team).map(.s)"),
     (True, "Task.all().map(t => if (User.byTeam('red').count() == 1) t.s else 'wrong')"),
 ]
 CHANGES = {"nothing": None, "same team": "{ seen: true }", "other team": "{ team: 'blue' }"}
@@ -87,3 +88,21 @@ def test_hidden_document_causes_no_error() -> None:
     predicate = "t => t.team != Query.identity()!.team"
 
     assert [] == events_after(predicate, "Task.all()", CHANGES["same team"], 0)
+
+
+@pytest.mark.parametrize(
+    "source",
+    ["Task.where(.due > Time.now()).map(.s)", "Task.where(.id == '2').map(.parent.s)"],
+)
+def test_time_and_changes_with_enough_history_cause_no_error(source: str) -> None:
+    store = tasks("t => t.team == Query.identity()!.team", 0)
+    store.data("Task.create({ id: 1, s: 'a', team: 'red', due: Time.epoch(0, 'seconds') })")
+    token = store.data(f"{source}.eventSource()", USER)
+    due = "Time.now().add(1, 'second')"
+    store.data(f"Task.create({{ id: 2, s: 'a', team: 'red', parent: Task(1), due: {due} }})")
+    store.data("Task(1)!.update({ s: 'b' })")
+    store.now_us += HISTORY_MIN_US + 2 * SECOND_US
+
+    events = store.feed(FeedRequest(token, 16), USER)["events"]
+
+    assert ["a"] == [event.get("data") or event["error"] for event in events]
