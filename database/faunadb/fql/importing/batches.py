@@ -114,8 +114,9 @@ def import_batch(
         _require_unchanged_file(view, definition, batch)
     if receipt is None or list(result.rejects) != rejected:
         put_receipt(view, definition, batch_id, {"result": msgspec.msgpack.encode(result)})
-    if batch.series and (ids := sorted(writer.accepted_ids - batch.accepted)):
-        add_accepted(view, definition, batch.series, batch_id, ids)
+    ttls = {each: ttl for each, ttl in writer.accepted.items() if each not in batch.accepted}
+    if batch.series and ttls:
+        add_accepted(view, definition, batch.series, batch_id, ttls)
     result.duplicates = sorted(writer.duplicates)
     return result
 
@@ -193,7 +194,7 @@ class _BatchWriter:
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
-        self.accepted_ids = set[int]()
+        self.accepted: dict[int, Time | None] = {}  # the TTL of each document, by its ID
         self.duplicates = set[Duplicate]()
 
     def add(self, position: int, line: bytes) -> None:
@@ -271,7 +272,7 @@ class _BatchWriter:
                 result.dangling += has_lost_reference
                 _require_same(existing, record)
                 result.existing += 1
-                self.accepted_ids.add(record.id)
+                self.accepted[record.id] = existing.ttl
                 if record.is_exported:
                     self._find_duplicates(existing)
                 return
@@ -298,7 +299,7 @@ class _BatchWriter:
         if record.id is None:
             self.has_generated_ids = True
         else:
-            self.accepted_ids.add(doc_id)
+            self.accepted[doc_id] = ttl
         result.imported += 1
         if ttl is not None:
             expiry_us = min(ttl.micros, 2**63 - 1)

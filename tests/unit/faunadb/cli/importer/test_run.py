@@ -181,6 +181,23 @@ def test_corrected_file_does_not_bring_back_deleted_documents(
     assert sorted(kept[correction]) == numbers(importer)
 
 
+def test_newer_file_loads_rows_again_once_they_would_have_expired(importer, folder):
+    importer.store.data("Collection.create({ name: 'A', ttl_days: 1 })")
+    path = folder / "A.csv"
+    path.write_text("id,n\n1,1\n2,2")
+    importer.run(path, "--collection=A")
+    importer.store.data("A(1)!.delete()")
+    path.write_text("id,n\n2,2\n1,1")
+    importer.run(path, "--collection=A", status=3)
+    assert [2] == numbers(importer)
+
+    importer.store.now_us += 2 * 86_400 * 10**6
+    path.write_text("id,n\n1,3\n2,4")
+    importer.run(path, "--collection=A")
+
+    assert [3, 4] == numbers(importer)
+
+
 def test_collection_that_was_deleted_is_imported_again(importer, folder):
     source = write_csv(folder, 3)
     importer.run(*source)
