@@ -23,6 +23,7 @@ from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import MESSAGE_BYTES_MAX
 
 WIRE_VERSION = 6
+PEER_LEVEL_MIN = 3  # the feature level of 0.5.0, the oldest version that can run beside this one
 _HEADER = struct.Struct("<IIB")
 HELLO_BYTES_MAX = 4096  # the frame size limit until the handshake completes
 FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # also large enough for a forwarded query
@@ -231,6 +232,12 @@ def _validate_version(hello: Hello, feature_level: int) -> Rejection | None:
             RejectReason.WRONG_VERSION,
             f"the peer uses wire version {hello.wire_version}, but this member supports only"
             f" {WIRE_VERSION}. Run the same version of faunadb on both.",
+        )
+    if hello.feature_level < PEER_LEVEL_MIN:
+        return Rejection(
+            RejectReason.TOO_OLD,
+            f"{hello.version} cannot run beside this version. Upgrade by one minor version at a"
+            " time, or stop all members and start them with the same version.",
         )
     if hello.feature_level < feature_level:
         supported = f"{hello.version} supports feature level {hello.feature_level}"

@@ -109,6 +109,17 @@ def test_member_below_the_cluster_feature_level_is_rejected() -> None:
     assert [None, RejectReason.TOO_OLD] == [each and each.reason for each in rejections]
 
 
+def test_version_before_the_previous_one_is_rejected_at_any_level_of_the_cluster() -> None:
+    rejections = [
+        frames.validate_hello(
+            hello(feature_level=level), OWN, TWO_VOTERS, removed=False, feature_level=1
+        )
+        for level in (2, 3)
+    ]
+
+    assert [RejectReason.TOO_OLD, None] == [each and each.reason for each in rejections]
+
+
 def test_hello_of_removed_member_is_rejected() -> None:
     """The caller sets `removed` only on the basis of an applied configuration."""
     rejection = frames.validate_hello(
