@@ -5,7 +5,6 @@ null there. The check sees only the code. It therefore also refuses a token that
 such a field, because it computes a name or does not show whose field it reads.
 """
 
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -13,8 +12,7 @@ from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.syntax import nodes
-from faunadb.fql.syntax.nodes import children
+from faunadb.fql.syntax.field_reads import FieldRead, field_reads
 from faunadb.fql.syntax.parser import parse_closure
 from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split
 from faunadb.model.schema import CollectionDefinition
@@ -22,7 +20,6 @@ from faunadb.model.value_codec import encode_value
 
 CODE_CHARS_PER_STEP = 16
 _VERBS = {Move: "moved", Drop: "dropped", Split: "split"}
-_PATH_METHODS = ("select", "hasPath")  # of `Object`
 _Path = tuple[str | int, ...]
 
 
@@ -126,18 +123,6 @@ def check_computed_fields(
                 raise OutdatedCursor(f"It uses {subject}, which no longer exists.")
 
 
-# ---------------------------------------------------------------- the names in code
-
-
-class _Read(NamedTuple):
-    """A field or a subscript in a function. The variables are those that it captures."""
-
-    name: str | None  # None if it is computed
-    is_of_argument: bool = False
-    variable: str | None = None  # from which it is read
-    name_variable: str | None = None
-
-
 def _names(rt: Runtime, code: TokenCode) -> _Names:
     names = _Names()
     for text, captured, gets_documents in code.functions:
@@ -156,50 +141,5 @@ def _names(rt: Runtime, code: TokenCode) -> _Names:
 
 
 @memoized(code_bytes)
-def _reads_in(text: str) -> frozenset[_Read]:
-    function = parse_closure(text)
-    inner = (node for node, _ in _walk(function, set()) if node is not function)
-    rebound = {name for node in inner for name in _bound_by(node)}
-    arguments = _bound_by(function) - rebound
-
-    def variable_of(node: nodes.Node) -> str | None:
-        return node.name if isinstance(node, nodes.Variable) and node.name not in rebound else None
-
-    reads = set[_Read]()
-    for node, is_this in _walk(function, arguments):
-        if not isinstance(node, nodes.Chain):
-            continue
-        variable = variable_of(node.base)
-        is_argument = variable in arguments or (is_this and isinstance(node.base, nodes.This))
-        for link in node.links:
-            match link:
-                case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
-                    reads.add(_Read(name, is_argument, variable))
-                case nodes.Index((index,)) if not isinstance(index, nodes.Literal):
-                    reads.add(_Read(None, is_argument, variable, variable_of(index)))
-                case nodes.Method(name) if name in _PATH_METHODS:
-                    reads.add(_Read(None))
-            if not isinstance(link, nodes.Bang):
-                variable, is_argument = None, False
-    return frozenset(reads)
-
-
-def _bound_by(node: nodes.Node) -> set[str]:
-    if isinstance(node, nodes.Lambda):
-        return {one.name for one in (*node.parameters, node.variadic) if one}
-    return {node.name} if isinstance(node, nodes.Let) else set()
-
-
-def _walk(function: nodes.Node, arguments: set[str]) -> Iterator[tuple[nodes.Node, bool]]:
-    """Yield each node of a function, and whether `This` is the function's argument there."""
-    pending = [(function, False)]
-    while pending:
-        node, is_this = pending.pop()
-        yield node, is_this
-        for child in children(node):
-            if isinstance(node, nodes.ShortLambda):
-                pending.append((child, node is function))
-            elif isinstance(node, nodes.Project) and child is not (base := node.base):
-                pending.append((child, isinstance(base, nodes.Variable) and base.name in arguments))
-            else:
-                pending.append((child, is_this))
+def _reads_in(text: str) -> frozenset[FieldRead]:
+    return field_reads(parse_closure(text))
