@@ -545,14 +545,16 @@ class _Page:
         after.charge(len(feed.schema.collections) >> 3)
         if (short := shortest_history(views, feed.schema, change.ts, feed.ts)) is None:
             return
-        old, new = self._retained(before), self._retained(after)
+        old = self._retained(before)
+        new = self._retained(after)
         try:
             is_same = outcome == self._event(change, versions, old, new)
         except QueryError:
             is_same = outcome is _FAILED
         finally:
             del old.planner, new.planner
-            before.steps_left, after.steps_left = old.steps_left, new.steps_left
+            before.steps_left = old.steps_left
+            after.steps_left = new.steps_left
         if not is_same:
             raise short.error()
 
@@ -560,7 +562,8 @@ class _Page:
         """Return a runtime like `rt` that reads the oldest retained versions, if they are later."""
         view = RetainedView(self._feed.view, rt.view.snapshot_ts, self._feed.ts)
         retained = self._runtime(cast("QueryView", view))
-        retained.past_snapshot, retained.steps_left = rt.past_snapshot, rt.steps_left
+        retained.past_snapshot = rt.past_snapshot
+        retained.steps_left = rt.steps_left
         retained.epoch += 1 << 31  # A captured document must be read again.
         return retained
 
