@@ -8,7 +8,7 @@ Note: a change is listed even if the collection is empty, because documents can 
 the diff and the push.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
@@ -21,8 +21,9 @@ from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
+from faunadb.fql.schema_api.field_readers import FieldReaders
 from faunadb.fql.schema_warnings.duplicates import Duplicates
-from faunadb.model.migration_steps import Move
+from faunadb.model.migration_steps import FieldPath, Move
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 
 
@@ -39,10 +40,11 @@ class DataLoss(msgspec.Struct, frozen=True):
     description: str
 
 
-def find_data_loss(rt: Runtime, changes: Iterable[Change]) -> list[DataLoss]:
+def find_data_loss(rt: Runtime, changes: Sequence[Change]) -> list[DataLoss]:
     """Return those `changes` of the active schema that discard data."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     pushed_us = max((each.ts or 0 for each in sources if each.data["name"] != STAGED), default=0)
+    readers = FieldReaders(rt, changes)
     losses = []
     for change in changes:
         coll, name = change.key
@@ -50,20 +52,21 @@ def find_data_loss(rt: Runtime, changes: Iterable[Change]) -> list[DataLoss]:
             continue
         live = lookup(rt, Doc(coll, 0, name=name))
         assert live is not None, "the definition was read in this transaction"
-        descriptions = _describe(rt, name, change.before, change.after)
+        descriptions = _describe(rt, name, change.before, change.after, readers)
         losses += [DataLoss(live.id, pushed_us, text) for text in descriptions]
     return losses
 
 
-def describe_destructive(rt: Runtime, changes: Iterable[Change]) -> list[str]:
+def describe_destructive(rt: Runtime, changes: Sequence[Change]) -> list[str]:
     """Describe the changes that discard data or remove a definition that the caller can see."""
+    readers = FieldReaders(rt, changes)
     descriptions: list[str] = []
     for change in changes:
         coll, name = change.key
         if change.before is None or (coll in ADMIN_ONLY_COLLECTIONS and rt.caller.role != "admin"):
             continue
         if coll == SystemCollection.COLLECTION:
-            descriptions += _describe(rt, name, change.before, change.after)
+            descriptions += _describe(rt, name, change.before, change.after, readers)
         elif change.after is None:
             descriptions.append(f"delete {KINDS[SystemCollection(coll)]} `{name}`")
     return descriptions
@@ -74,17 +77,30 @@ def list_confirmations(destructive: Sequence[str], added: Sequence[Duplicates]) 
     return [*destructive, *(f"activate {each}" for each in added)]
 
 
-def _describe(rt: Runtime, name: str, before: Fields, after: Fields | None) -> Iterator[str]:
+def _describe(
+    rt: Runtime, name: str, before: Fields, after: Fields | None, readers: FieldReaders
+) -> Iterator[str]:
     if after is None:
         yield f"delete collection `{name}` and its documents"
         return
     live = rt.schema.names[name]
     assert isinstance(live, CollectionDefinition)
     yield from _describe_migrations(live, before, after)
+    for path in _renamed_fields(live, before, after):
+        if labels := readers.of(after, path):
+            field = f"field `{path_text(path)}` from collection `{name}`"
+            yield f"take {field}, which {' and '.join(labels)} may still read as null"
     if shortens_history(before, after):
         yield f"shorten the history of collection `{name}`"
     if shortens_ttl(before, after):
         yield f"make documents of collection `{name}` expire sooner"
+
+
+def _renamed_fields(live: CollectionDefinition, before: Fields, after: Fields) -> list[FieldPath]:
+    """Return the fields that can disappear without a loss of data."""
+    statements = unapplied(parse_statements(after), parse_statements(before))
+    sources = [each.paths[0] for each in statements if each.kind in ("move", "split")]
+    return [*dict.fromkeys(sources), *((name,) for name in sorted(live.computed_field_names))]
 
 
 def _describe_migrations(

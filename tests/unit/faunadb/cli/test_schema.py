@@ -118,6 +118,47 @@ def test_files_survive_a_push_and_a_pull_unchanged(server: Server) -> None:
     assert files == server.local()
 
 
+RENAMES = [
+    ("blocked: Boolean?", "locked: Boolean?; migrations { move .blocked -> .locked }"),
+    ("blocked: Boolean?", "a: Boolean?; b: Int?; migrations { split .blocked -> .a, .b }"),
+    ("compute blocked = (.text == 'x')", "compute locked = (.text == 'x')"),
+]
+ROLE = "role member { privileges Note { read { predicate (n => %s) } } }"
+OPEN = "function open(n) { n.blocked != true }"
+# The other members of `Note`, the other definitions, and the one that would read null.
+READERS = [
+    ("*: Any", ROLE % "n.blocked != true", "role `member`"),
+    ("*: Any", "collection B { blocked: Int? }\n" + ROLE % "n.blocked != true", "role `member`"),
+    ("*: Any", "role m { membership Note { predicate (.blocked != true) } }", "role `m`"),
+    ("history_days 0", f"{OPEN}\n{ROLE % 'open(n)'}", "function `open`"),
+    ("*: Any; check c (.blocked != true)", "", "collection `Note`"),
+    ("*: Any; compute open = (n => n['blocked'] != true)", "", "collection `Note`"),
+    ("history_days 0", f"collection B {{ blocked: Int? }}\n{OPEN}", None),
+    ("*: Any", ROLE % "n.text != 'blocked'", None),
+]
+
+
+@pytest.mark.sampled(8)
+@pytest.mark.parametrize(("before", "after"), RENAMES)
+@pytest.mark.parametrize(("members", "others", "reader"), READERS)
+def test_rename_that_leaves_code_behind_needs_consent(
+    server: Server, *, before: str, after: str, members: str, others: str, reader: str | None
+) -> None:
+    def text(field: str) -> str:
+        return f"collection Note {{ text: String; {members}; {field} }}\n{others}"
+
+    server.push(text(before))
+
+    output = server.push(text(after), status=1 if reader else 0)
+
+    if reader:
+        assert f"take field `.blocked` from collection `Note`, which {reader} may still" in output
+        corrected = text("%s").replace("blocked !=", "text !=").replace("'blocked'", "'text'")
+        server.push(
+            corrected.replace("text != true", "text != 'x'").replace("] != true", "]") % after
+        )
+
+
 SWAP = "move .a -> .t; move .b -> .a; move .t -> .b"
 
 

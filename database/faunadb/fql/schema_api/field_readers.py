@@ -1,0 +1,95 @@
+"""The search for stored code that may still read a field which a schema change takes away.
+
+Such code would find null, which can make a role grant access. The type checker refuses it only
+where it knows the type, and not in a function without a signature or beside a wildcard.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from faunadb.fql.fsl.files import KINDS, Change, Definitions, live_definitions
+from faunadb.fql.fsl.to_definition import Fields
+from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, as_object_list
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.syntax.diagnostics import InvalidQuery
+from faunadb.fql.syntax.field_reads import field_reads
+from faunadb.fql.syntax.parser import parse_lambda
+from faunadb.model.migration_steps import FieldPath
+from faunadb.model.schema import SystemCollection
+
+
+class _Reader(NamedTuple):
+    label: str
+    collection: str | None  # set if it reads the field from a document of this collection
+
+
+class FieldReaders:
+    """The code of the active definitions, as it is after `changes`."""
+
+    def __init__(self, rt: Runtime, changes: Sequence[Change]) -> None:
+        self._rt = rt
+        self._changes = changes
+
+    def of(self, collection: Fields, path: FieldPath) -> list[str]:
+        """Describe the definitions that may read `path` of a collection after the changes.
+
+        A name that another collection declares counts only if it is read from this one.
+        """
+        name = str(path[-1])
+        if name in _declared_names(collection):
+            return []
+        own = {collection["name"], collection.get("alias")} - {None} if len(path) == 1 else set()
+        readers = self._readers.get(name, ())
+        is_unique = name not in self._declared
+        return sorted({each.label for each in readers if is_unique or each.collection in own})
+
+    @cached_property
+    def _definitions(self) -> Definitions:
+        after = {change.key: change.after for change in self._changes}
+        found = {key: after.get(key, live) for key, live in live_definitions(self._rt).items()}
+        return {key: fields for key, fields in found.items() if fields is not None}
+
+    @cached_property
+    def _declared(self) -> set[str]:
+        return {name for fields in self._definitions.values() for name in _declared_names(fields)}
+
+    @cached_property
+    def _readers(self) -> dict[str | None, set[_Reader]]:
+        readers: dict[str | None, set[_Reader]] = {}
+        for (coll, name), fields in self._definitions.items():
+            kind = KINDS[SystemCollection(coll)]
+            is_hidden = coll in ADMIN_ONLY_COLLECTIONS and self._rt.caller.role != "admin"
+            label = "an access rule" if is_hidden else f"{kind} `{name}`"
+            for text, argument in _lambdas(fields):
+                with suppress(InvalidQuery):  # The push reports it.
+                    for read in field_reads(parse_lambda(text)) if isinstance(text, str) else ():
+                        reader = _Reader(label, argument if read.is_of_argument else None)
+                        readers.setdefault(read.name, set()).add(reader)
+                self._rt.charge(1 + len(str(text)))
+        return readers
+
+
+def _declared_names(definition: dict[str, Any]) -> set[str]:
+    """Return the names of a collection's fields, and the words in their types."""
+    fields = (definition.get("fields") or {}) | (definition.get("computed_fields") or {})
+    types = " ".join(field.get("signature") or "" for field in fields.values())
+    return {*fields, *re.findall(r"\w+", types)}
+
+
+def _lambdas(definition: dict[str, Any]) -> Iterator[tuple[object, str | None]]:
+    """Yield what may be the text of a lambda, and the collection of its arguments if known."""
+    yield definition.get("body"), None
+    for field in (definition.get("computed_fields") or {}).values():
+        yield field.get("body"), definition["name"]
+    for constraint in as_object_list(definition.get("constraints")):
+        yield (constraint.get("check") or {}).get("body"), definition["name"]
+    for membership in as_object_list(definition.get("membership")):
+        yield membership.get("predicate"), membership.get("resource")
+    for privilege in as_object_list(definition.get("privileges")):
+        for predicate in (privilege.get("actions") or {}).values():
+            yield predicate, privilege.get("resource")
+    for role in as_object_list(definition.get("roles")):
+        yield role.get("predicate"), None
