@@ -8,6 +8,7 @@ PAGES = f"{LAWS}/test_pages.py"
 PASSED = f"{LAWS}/test_passed_documents.py"
 CHECKS = "tests/unit/faunadb/node/leader/test_index_checks.py"
 REPAIR = f"{CHECKS}::test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write"
+CHANGES = "tests/unit/faunadb/node/query/test_schema_changes.py"
 SETS = "fql/executor/sets.py"
 PAGE_TIME = "fql/runtime/page_time.py"
 CHECK = "store/catalog/index_check.py"
@@ -69,6 +70,13 @@ MUTATIONS = (
         old="return ts == issued_us or (is_known and ts > issued_us)",
         new="return True",
         test=f"{PAGES}::test_time_that_a_client_appends_reveals_no_history",
+    ),
+    Mutation(
+        name="cursor survives a change of the code that sorts it",
+        file="fql/executor/cursors.py",
+        old="if flags[2:] and flags[2] != order_digest(rt, tree):",
+        new="if False:",
+        test=f"{CHANGES}::test_cursor_continues_its_order_or_fails_after_a_change_of_code",
     ),
     Mutation(
         name="cursor includes the later writes of its query",

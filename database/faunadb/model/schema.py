@@ -453,6 +453,19 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
         return sorted((coll.id, name) for coll in collections for name in coll.computed_field_names)
 
     @cached_property
+    def bodies(self) -> dict[str, list[str]]:
+        """The code of the functions and the computed fields, by name and by alias."""
+        found = {
+            name: [each.body]
+            for name, each in self.names.items()
+            if isinstance(each, FunctionDefinition)
+        }
+        for coll in self.collections.values():
+            for field in coll.computed_fields:
+                found.setdefault(field.name, []).append(field.body)
+        return found
+
+    @cached_property
     def last_migration_us(self) -> int:
         """The time of the latest migration of any collection, or 0 if there is none."""
         migrated = (coll for coll in self.collections.values() if coll.migrations)

@@ -5,13 +5,13 @@ body that AES-SIV (RFC 5297) encrypts and authenticates:
 
     [version, kind, scope, incarnation, issuer, time of issue, snapshot or null, page size,
      position, set, the issuer's privileges at the snapshot, true if it awaits its commit time,
-     the computed fields that it may use]
+     the computed fields that it may use, the digest of the code that orders it]
 
-The last two are omitted if they are false or empty. The set is stored as its tree (see `sets.py`).
-Its functions are stored as source text with their captured values, which the client may not be
-allowed to see. `cursor_authors` decides with which privileges they run. A token that fails
-verification raises `invalid_cursor`. So does a token whose index was replaced, or that may
-read a field which a schema change has taken away (`cursor_fields`).
+The last three are omitted from the end if they are false or empty. The set is stored as its tree
+(see `sets.py`). Its functions are stored as source text with their captured values, which the
+client may not be allowed to see. `cursor_authors` decides with which privileges they run. A token
+that fails verification raises `invalid_cursor`. So does a token whose index was replaced, whose
+order has changed (`cursor_order`), or that may read a field which is gone (`cursor_fields`).
 
 Invariants: the body is never decoded before it has been authenticated.
 """
@@ -37,6 +37,7 @@ from faunadb.fql.executor.cursor_fields import (
     check_migrations,
     computed_fields_in,
 )
+from faunadb.fql.executor.cursor_order import order_digest
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
 from faunadb.fql.executor.search import SearchSet
@@ -171,7 +172,9 @@ def _encrypt_token(
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
     computed = computed_fields_in(rt, [place, tree] if kind == "events" else tree)
-    extras = [awaits_commit, computed] if computed else [True] * awaits_commit
+    extras: list[Any] = [awaits_commit, computed, order_digest(rt, tree) if kind == "page" else b""]
+    while extras and not extras[-1]:
+        extras.pop()
     body = encode_value(
         [VERSION, kind, rt.schema.scope, context.incarnation, [*issuer_of(rt)],
          issued_us, snapshot, size, place, tree, _encode(rt, list(snapshot_privileges(rt))),
@@ -236,6 +239,8 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         check_migrations(rt, issued_us, decoder.code, watched)
     for computed in flags[1:2]:
         check_computed_fields(rt, decoder.code, computed, watched)
+    if flags[2:] and flags[2] != order_digest(rt, tree):
+        raise OutdatedCursor("A function or a computed field that orders it has changed.")
     return DecodedCursor(source, position, size, snapshot, issued_us, authors.context, privileges)
 
 

@@ -1,12 +1,11 @@
 """The check that the indexes which a caller's roles use have entries for the time of its events."""
 
-import re
 from collections.abc import Iterator
 
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.access_providers import find_provider
 from faunadb.fql.runtime.authorization import as_object_list, read_grant
-from faunadb.fql.runtime.budget import STEP_BYTES
+from faunadb.fql.runtime.reached_code import reached_words
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
@@ -14,8 +13,6 @@ from faunadb.model.times import format_micros
 from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.indexes.history import VERSIONS_MAX, has_too_many_versions
 from faunadb.store.keyspace.ports import Reader
-
-_WORD = re.compile(r"\w+")
 
 
 def check_role_indexes(rt: Runtime, reader: Reader, source: int, ts: int, noun: str) -> None:
@@ -89,15 +86,7 @@ def _named_indexes(
     rt: Runtime, texts: list[str]
 ) -> Iterator[tuple[CollectionDefinition, IndexDefinition]]:
     """Yield the indexes that `texts` name, also through functions and computed fields."""
-    colls = rt.schema.collections.values()
-    words = set[str | None]()
-    bodies = [({one.name, one.alias}, one.body) for one in rt.schema.functions.values()]
-    bodies += [({one.name}, one.body) for coll in colls for one in coll.computed_fields]
-    while texts:
-        rt.charge(len(bodies) + sum(map(len, texts)) // STEP_BYTES)
-        new = {word for text in texts for word in _WORD.findall(text)} - words
-        words |= new
-        texts = [body for names, body in bodies if names & new]
-    for coll in colls:
+    words = reached_words(rt, texts)
+    for coll in rt.schema.collections.values():
         if coll.name in words or coll.alias in words:
             yield from ((coll, index) for index in coll.indexes if index.name in words)

@@ -145,6 +145,46 @@ def test_renamed_computed_field_invalidates_only_the_tokens_that_use_it() -> Non
     assert 1 == len(store.data("Set.paginate(after).data", after=cursors[1]))
 
 
+SCORED = """collection Post { votes: Int; compute score = (p => weigh(p.votes)); %s }
+  function weigh(n) { n * %d }
+  function label(n) { n + %d }"""
+# Each set, and whether its order depends on `weigh`.
+SCORED_SETS = [
+    ("Post.all().order(desc(.score)).map(p => label(p.votes))", True),
+    ("Post.all().order(p => weigh(p.votes)).take(7).map(.votes)", True),
+    ("Post.all().map(.votes).order(weigh).pageSize(3)", True),
+    ("let by = { key: p => p.score }; Post.all().order(p => by.key(p)).map(.votes)", True),
+    ("Post.all().map(.score).distinct()", True),
+    ("Post.all().concat(Post.all().order(.score)).map(.votes)", True),
+    ("[1, 2].toSet().flatMap(_ => Post.all().order(.score)).map(.votes)", True),
+    ("Post.all().order(.votes).map(p => p.score * 0 + p.votes)", False),
+    ("Post.where(.score != 0).map(.votes)", False),
+]
+
+
+@pytest.mark.parametrize(("text", "is_weighed"), SCORED_SETS)
+@pytest.mark.parametrize("factor", [10, -100])
+def test_cursor_continues_its_order_or_fails_after_a_change_of_code(
+    text: str, *, is_weighed: bool, factor: int
+) -> None:
+    def push_code(*parts: object) -> None:
+        files = (("main.fsl", SCORED % parts),)
+        assert 200 == store.schema(SchemaRequest("update", files))["status"]
+
+    store = EngineStore(typechecked=False)
+    push_code("history_days 0", 10, 0)
+    store.data("Set.sequence(1, 9).forEach(n => Post.create({ votes: n }))")
+    whole, first = store.data(f"{text}.toArray()"), store.data(f"{text}.paginate(4)")
+    push_code("compute other = (.votes)", factor, 100)
+    rest = "Set.paginate(after, 20).data"
+
+    if is_weighed and factor != 10:
+        assert "invalid_cursor" == store.error(rest, after=first["after"])
+    else:
+        found = first["data"] + store.data(rest, after=first["after"])
+        assert [n % 100 for n in whole] == [n % 100 for n in found]
+
+
 def test_renamed_computed_field_invalidates_a_source_that_watches_it() -> None:
     store = tickets("compute big = (.status != 'x')")
     watching, other = (store.data(f"Ticket.all().eventsOn({path})") for path in (".big", ".status"))
