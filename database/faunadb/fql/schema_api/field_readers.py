@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from faunadb.fql.fsl.files import KINDS, Change, Definitions, live_definitions
 from faunadb.fql.fsl.to_definition import Fields
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, as_object_list
+from faunadb.fql.runtime.reached_code import reached_words
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.field_reads import field_reads
@@ -20,10 +21,13 @@ from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.migration_steps import FieldPath
 from faunadb.model.schema import SystemCollection
 
+_RULES = (SystemCollection.ROLE, SystemCollection.ACCESS_PROVIDER)
+
 
 class _Reader(NamedTuple):
     label: str
     collection: str | None  # set if it reads the field from a document of this collection
+    decides_access: bool
 
 
 class FieldReaders:
@@ -36,15 +40,21 @@ class FieldReaders:
     def of(self, collection: Fields, path: FieldPath) -> list[str]:
         """Describe the definitions that may read `path` of a collection after the changes.
 
-        A name that another collection declares counts only if it is read from this one.
+        A name that another collection declares counts only if it is read from this one, or from
+        an unknown value in code that decides about access.
         """
         name = str(path[-1])
         if name in _declared_names(collection):
             return []
         own = {collection["name"], collection.get("alias")} - {None} if len(path) == 1 else set()
-        readers = self._readers.get(name, ())
-        is_unique = name not in self._declared
-        return sorted({each.label for each in readers if is_unique or each.collection in own})
+        labels = {
+            each.label
+            for each in self._readers.get(name, ())
+            if name not in self._declared
+            or each.collection in own
+            or (each.decides_access and each.collection is None)
+        }
+        return sorted(labels)
 
     @cached_property
     def _definitions(self) -> Definitions:
@@ -59,16 +69,20 @@ class FieldReaders:
     @cached_property
     def _readers(self) -> dict[str | None, set[_Reader]]:
         readers: dict[str | None, set[_Reader]] = {}
+        rules = [fields for (coll, _), fields in self._definitions.items() if coll in _RULES]
+        called = reached_words(self._rt, [text for rule in rules for text, _ in _lambdas(rule)])
         for (coll, name), fields in self._definitions.items():
+            is_called = "body" in fields and not called.isdisjoint((name, fields.get("alias")))
             kind = KINDS[SystemCollection(coll)]
             is_hidden = coll in ADMIN_ONLY_COLLECTIONS and self._rt.caller.role != "admin"
             label = "an access rule" if is_hidden else f"{kind} `{name}`"
             for text, argument in _lambdas(fields):
                 with suppress(InvalidQuery):  # The push reports it.
-                    for read in field_reads(parse_lambda(text)) if isinstance(text, str) else ():
-                        reader = _Reader(label, argument if read.is_of_argument else None)
+                    for read in field_reads(parse_lambda(text)):
+                        source = argument if read.is_of_argument else None
+                        reader = _Reader(label, source, is_called or coll in _RULES)
                         readers.setdefault(read.name, set()).add(reader)
-                self._rt.charge(1 + len(str(text)))
+                self._rt.charge(len(text))
         return readers
 
 
@@ -79,8 +93,12 @@ def _declared_names(definition: dict[str, Any]) -> set[str]:
     return {*fields, *re.findall(r"\w+", types)}
 
 
-def _lambdas(definition: dict[str, Any]) -> Iterator[tuple[object, str | None]]:
-    """Yield what may be the text of a lambda, and the collection of its arguments if known."""
+def _lambdas(definition: Fields) -> list[tuple[str, str | None]]:
+    """Return the text of each lambda, and the collection of its arguments if that is known."""
+    return [(text, coll) for text, coll in _code_slots(definition) if isinstance(text, str)]
+
+
+def _code_slots(definition: dict[str, Any]) -> Iterator[tuple[object, str | None]]:
     yield definition.get("body"), None
     for field in (definition.get("computed_fields") or {}).values():
         yield field.get("body"), definition["name"]

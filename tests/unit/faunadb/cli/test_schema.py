@@ -131,6 +131,11 @@ READERS = [
     ("*: Any", "collection B { blocked: Int? }\n" + ROLE % "n.blocked != true", "role `member`"),
     ("*: Any", "role m { membership Note { predicate (.blocked != true) } }", "role `m`"),
     ("history_days 0", f"{OPEN}\n{ROLE % 'open(n)'}", "function `open`"),
+    (
+        "history_days 0",
+        f"collection B {{ blocked: Int? }}\n{OPEN}\n{ROLE % 'open(n)'}",
+        "function `open`",
+    ),
     ("*: Any; check c (.blocked != true)", "", "collection `Note`"),
     ("*: Any; compute open = (n => n['blocked'] != true)", "", "collection `Note`"),
     ("history_days 0", f"collection B {{ blocked: Int? }}\n{OPEN}", None),
