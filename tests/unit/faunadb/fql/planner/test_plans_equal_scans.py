@@ -57,7 +57,8 @@ SETUP = """
   Collection.create({ name: "R", history_days: 1 })
   Collection.create({
     name: "C", history_days: 1,
-    computed_fields: { twice: { body: "d => d.a?.x ?? d.b" } } })
+    computed_fields: { twice: {
+      body: "d => if (d.a isa String) d.a.x else if (d.a isa Number) d.a else d.b" } } })
   Role.create({ name: "Every", privileges: ["C", "R"].map(name =>
     { resource: name, actions: { read: true, history_read: true, create: true, write: true } }) })
   Role.create({ name: "Some", privileges: [
