@@ -284,7 +284,9 @@ class _Loader:
 
     def _import_schema(self, files: dict[str, str]) -> SchemaResult:
         names = tuple(sorted(self._collections))
-        return self._target.import_schema(SchemaImport(files, names, self._options.dry_run))
+        exported = frozenset(data.collection for data in self._source.data if not data.digest)
+        request = SchemaImport(files, names, self._options.dry_run, exported)
+        return self._target.import_schema(request)
 
     def _record(self, schema: SchemaResult) -> None:
         earlier = 0 if self._options.dry_run else self._report.definitions_count

@@ -37,6 +37,7 @@ from faunadb.fql.importing.messages import (
     NoteKind,
     Notes,
 )
+from faunadb.fql.importing.migrated import MIGRATE_EXPORT, lacks_migration
 from faunadb.fql.importing.receipts import RECEIPTS, put_receipt, receipt_id
 from faunadb.fql.importing.records import Record, RecordDecoder
 from faunadb.fql.importing.schema import collection_shapes
@@ -314,6 +315,10 @@ class _BatchWriter:
 
     def _put_exported(self, doc_id: int, record: Record) -> Time | None:
         definition = self._definition
+        if definition.migrations and record.ts_us is not None:
+            is_wrong = any(kind is NoteKind.WRONG_TYPE for kind, _ in self.decoder.values.notes)
+            if lacks_migration(definition, record.fields, record.ts_us, has_wrong_type=is_wrong):
+                raise InvalidRecord(f"it precedes a migration of the collection. {MIGRATE_EXPORT}")
         document = Document(definition.id, doc_id, None, record.fields, record.ttl, record.ts_us)
         try:
             self._view.put_imported(definition, document, enforce_unique=True)

@@ -38,11 +38,14 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     """A request to add the definitions in `files` that the database does not have yet.
 
     Each of `collections` that is still missing then is created without field definitions.
+    `exported` are the collections whose documents will be written as they are. The request is
+    refused if a migration separates the definition of one in `files` from the existing one.
     """
 
     files: dict[str, str] = {}
     collections: tuple[str, ...] = ()
     dry_run: bool = False
+    exported: frozenset[str] = frozenset()
 
 
 class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):

@@ -34,6 +34,7 @@ from faunadb.fql.importing.messages import (
     SchemaImport,
     SchemaResult,
 )
+from faunadb.fql.importing.migrated import require_same_shape
 from faunadb.fql.migrations.errors import MigrationError
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, BUILT_IN_ROLES
@@ -69,9 +70,9 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
     before = current_files(rt)
     files = _with_new_items(before, request.files)
     wanted = parse_files(request.files).definitions
-    for change in diff_definitions(live, wanted):
-        if change.before is not None and change.after is not None:
-            notes.add(NoteKind.DEFINITION_KEPT, _describe(change))
+    kept = [each for each in diff_definitions(live, wanted) if each.before and each.after]
+    for change in kept:
+        notes.add(NoteKind.DEFINITION_KEPT, _describe(change))
     files = _with_collections(files, request.collections, notes)
     created = []
     if files != before:
@@ -82,6 +83,9 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
             )
         check_file_names(files)
         created = _apply(rt, files, notes)
+    for key in (change.key for change in kept):
+        if key[0] == SystemCollection.COLLECTION and key[1] in request.exported:
+            require_same_shape(rt, wanted[key], live[key])
     collections = dict(rt.schema.collections)
     collections |= {each.id: each for each in rt.redefined.values() if each is not None}
     shapes = collection_shapes(collections.values())
