@@ -67,6 +67,7 @@ class Counts:
     expired: int = 0
     rejected: int = 0
     deleted: int = 0
+    unchecked: int = 0
     dangling: int = 0
     expiring: int = 0
     first_expiry_us: int = 2**63
@@ -156,6 +157,7 @@ class Report:
         counts.existing += result.existing
         counts.expired += result.expired
         counts.deleted += result.deleted
+        counts.unchecked += result.unchecked
         counts.dangling += result.dangling
         counts.expiring += result.expiring
         counts.first_expiry_us = min(counts.first_expiry_us, result.first_expiry_us or 2**63)
@@ -244,9 +246,15 @@ class Report:
             yield f"Dry run: would import {what}. Nothing was written.{advice}"
             return
         earlier = f" An earlier attempt had written {repeated:,} of them." if repeated else ""
-        verdict = "The counts were verified." if self.is_complete else "The import is incomplete."
+        verdict = " The counts were verified." if self.is_complete else " The import is incomplete."
+        if any(counts.unchecked for each in reports for counts in each.counts.values()):
+            verdict = "" if self.is_complete else verdict
+            if repeated == imported and not definitions:
+                documents = f"{repeated:,} document{'' if repeated == 1 else 's'}"
+                yield f"An earlier run imported {documents}. This run wrote none.{verdict}{advice}"
+                return
         elapsed_s = time.monotonic() - self._began_s
-        yield f"Imported {what} in {elapsed_s:.1f} s.{earlier} {verdict}{advice}"
+        yield f"Imported {what} in {elapsed_s:.1f} s.{earlier}{verdict}{advice}"
 
     def _advice(self) -> Iterator[str]:
         kinds = {kind for _, kind, _ in self._notes}

@@ -505,6 +505,12 @@ def _verify(target: Target | None, source: Source, report: Report) -> None:
             continue
         counts.stored, read_us = target.count(name)
         expected = counts.imported - (counts.expiring if counts.first_expiry_us <= read_us else 0)
+        if counts.unchecked:
+            report.warnings.append(
+                f"{name}: an earlier run imported {counts.unchecked:,} of the rows. This run did "
+                "not write them, and cannot check whether they still exist. To load them again, "
+                "pass a new --import-id, which duplicates any without an ID that do exist."
+            )
         if counts.dangling:
             report.problems.append(
                 f"{name}: {counts.dangling:,} existing documents still refer to a deleted "

@@ -166,7 +166,7 @@ def _stored_result(receipt: Document) -> BatchResult:
     assert isinstance(stored, bytes)
     result = msgspec.msgpack.decode(stored, type=BatchResult)
     result.repeated = result.imported
-    result.deleted = result.dangling = 0
+    result.deleted = result.unchecked = result.dangling = 0
     return result
 
 
@@ -209,17 +209,22 @@ class _BatchWriter:
 
     def recheck(self, position: int, line: bytes) -> None:
         """Compare the database with a record that an earlier request has accepted."""
+        result = self._result
         try:
             record = self.decoder.decode(line)
         except InvalidRecord:
-            return  # The schema has changed, or a credential's document is reported as rejected.
-        may_have_expired = not record.is_exported and self._default_ttl is not None
-        if record.id is None or may_have_expired or self._has_expired(record):
+            # The schema has changed, or a credential's document is reported as rejected.
+            result.unchecked += 1
             return
-        result = self._result
-        existing = self._find(record.id)
+        if self._has_expired(record):
+            return
+        existing = None if record.id is None else self._find(record.id)
         if existing is None:
-            result.deleted += 1
+            may_have_expired = not record.is_exported and self._default_ttl is not None
+            if record.id is None or may_have_expired:
+                result.unchecked += 1
+            else:
+                result.deleted += 1
         elif not record.is_exported:
             return
         elif not self._is_credential:

@@ -200,6 +200,7 @@ class BatchResult(msgspec.Struct):
     - `missing_collections` are named by references. If there are any, nothing was consumed, and the
       client must create them and send the batch again.
     - `deleted` documents existed after an earlier import, and are gone. They count as `repeated`.
+    - `unchecked` records were accepted by an earlier request, and may have been deleted since.
     - `dangling` documents exist, but refer to a deleted collection where their record does not.
     - `duplicates` involve the documents of this batch, and exist now. A receipt stores None.
     """
@@ -215,6 +216,7 @@ class BatchResult(msgspec.Struct):
     notes: list[Note] = []
     missing_collections: list[str] = []
     deleted: int = 0
+    unchecked: int = 0
     dangling: int = 0
     duplicates: list[Duplicate] | None = None
 
