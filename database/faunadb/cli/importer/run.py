@@ -378,7 +378,7 @@ class _Loader:
             f"{import_id}/{data.key}{variant}/{first}",
             data.origin,
             reading.columns,
-            file=f"{import_id}/{data.file.name}" if data.digest else "",
+            file=f"{import_id}/{data.file.name}" if choices.collection else "",
             digest=data.digest and data.digest + variant + reading.variant,
             series=self._series(data),
             types=types,
@@ -427,10 +427,11 @@ class _Loader:
                 name = header.file.removeprefix(f"{self._options.import_id}/")
                 raise ImportFailed(
                     f"{name} has changed since its rows were loaded into {header.collection}, and "
-                    "loading it again would duplicate those without an ID. Put only the corrected "
-                    "or new rows into a file with another name. To load every row anyway, pass a "
-                    "new --import-id. Other options for reading it, such as --type or --decimal, "
-                    "also count as a change. To apply them, delete the collection first."
+                    "loading it again would duplicate those that lack an ID in either version. Put "
+                    "only the corrected or new rows into a file with another name. To load every "
+                    "row anyway, pass a new --import-id. Other options for reading it, such as "
+                    "--type or --decimal, also count as a change. To apply them, delete the "
+                    "collection first."
                 ) from None
             if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
                 raise

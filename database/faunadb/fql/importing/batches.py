@@ -111,8 +111,8 @@ def import_batch(
     if missing := writer.decoder.values.missing_collections:
         return BatchResult(missing_collections=sorted(missing)[:MISSING_COLLECTIONS_MAX])
     result.notes = writer.notes.all()
-    if batch.file and writer.has_generated_ids:
-        _require_unchanged_file(view, definition, batch)
+    if batch.file and (writer.has_generated_ids or writer.accepted):
+        _require_unchanged_file(view, definition, batch, has_ids=not writer.has_generated_ids)
     if receipt is None or list(result.rejects) != rejected:
         put_receipt(view, definition, batch_id, {"result": msgspec.msgpack.encode(result)})
     ttls = {each: ttl for each, ttl in writer.accepted.items() if each not in batch.accepted}
@@ -152,13 +152,23 @@ def _staged_constraints(coll: CollectionDefinition) -> tuple[IndexDefinition, ..
     return coll.staged.constraints if coll.staged else ()
 
 
-def _require_unchanged_file(view: View, coll: CollectionDefinition, batch: BatchImport) -> None:
-    """Record the digest of the batch's file, or raise `QueryError` if another one is recorded."""
+def _require_unchanged_file(
+    view: View, coll: CollectionDefinition, batch: BatchImport, *, has_ids: bool
+) -> None:
+    """Record the digest of the batch's file, or raise `QueryError` if another one is recorded.
+
+    A file may change only while every row of every version `has_ids`, by which it is recognized.
+    """
     file_id = receipt_id(coll, [batch.file], ())
-    if (receipt := view.get(RECEIPTS, file_id)) is None:
-        put_receipt(view, coll, file_id, {"digest": batch.digest})
-    elif receipt.data["digest"] != batch.digest:
-        raise QueryError(FILE_CHANGED, "Rows without IDs were imported from another version.")
+    if (receipt := view.get(RECEIPTS, file_id)) is not None:
+        had_ids = receipt.data.get("has_ids", False)
+        if receipt.data["digest"] != batch.digest and not (had_ids and has_ids):
+            raise QueryError(
+                FILE_CHANGED, "Rows without IDs cannot be matched with another version."
+            )
+        if has_ids or not had_ids:
+            return
+    put_receipt(view, coll, file_id, {"digest": batch.digest, "has_ids": has_ids})
 
 
 def _stored_result(receipt: Document) -> BatchResult:

@@ -67,8 +67,8 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     """The header of a batch. The same `key`, collection and records are applied only once.
 
     - `columns` has the type to assume for each CSV column that the schema does not declare.
-    - `file` and `digest` identify a file of plain rows and its content. Once a row has received a
-      generated ID, such rows are refused for the same `file` with another `digest`.
+    - `file` and `digest` identify a file for `--collection` and its content. The same `file` is
+      refused with another `digest` if a row of either version needs a generated ID.
     - `series` identifies all versions of a file. `accepted` are the IDs in this batch that the
       series has accepted before. Their documents are not written again if they have been deleted.
     - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another

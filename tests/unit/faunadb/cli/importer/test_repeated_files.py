@@ -35,3 +35,34 @@ def test_repeated_rows_with_ids_are_verified(importer):
     load(importer, "a.csv", "id,n\n1,1\n")
 
     assert "verified" in load(importer, "a.csv", "id,n\n1,1\n").stdout
+
+
+@pytest.mark.parametrize("is_reversed", [False, True])
+@pytest.mark.parametrize(
+    ("name", "without_ids", "with_ids"),
+    [
+        ("a.csv", "n\n1\n2\n", "id,n\n1,1\n2,2\n"),
+        ("a.csv", "id,n\n1,1\n,2\n", "id,n\n1,1\n2,2\n"),
+        ("a.jsonl", '{"n":1}\n{"n":2}', '{"id":1,"n":1}\n{"id":2,"n":2}'),
+        ("a.jsonl", '{"n":1}\n{"n":2}', '{"_id":1,"n":1}\n{"_id":2,"n":2}'),
+    ],
+)
+def test_file_that_gains_or_loses_ids_is_refused(
+    importer, name, without_ids, with_ids, is_reversed
+):
+    first, second = (with_ids, without_ids) if is_reversed else (without_ids, with_ids)
+    load(importer, name, first)
+
+    assert f"{name} has changed" in load(importer, name, second, status=1).stderr
+
+    load(importer, name, first)
+    assert [1, 2] == values(importer)
+
+
+def test_generated_id_in_a_later_batch_protects_the_file(importer, monkeypatch):
+    monkeypatch.setattr("faunadb.cli.importer.run.RECORDS_MAX", 1)
+    load(importer, "a.csv", "id,n\n1,1\n,2\n", "--concurrency=1")
+
+    load(importer, "a.csv", "id,n\n1,1\n2,2\n", status=1)
+
+    assert [1, 2] == values(importer)
