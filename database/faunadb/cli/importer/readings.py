@@ -2,14 +2,15 @@
 
 It precedes the first batch, because an import never corrects a document. A cell such as `1.500` or
 `01/02/2024` has two meanings. An option decides, or else the other cells of its column, or else the
-other columns. If none does, the import stops.
+other columns. If none does, the import stops. It also stops if a guessed type differs from the one
+that the field already has, unless that is `String`, which holds every cell exactly.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 
@@ -69,10 +70,16 @@ class _Inconsistent(_Undecided):
 
 
 def find_reading(
-    data: DataFile, collections: Mapping[str, CollectionShape], choices: Choices
+    data: DataFile,
+    collections: Mapping[str, CollectionShape],
+    choices: Choices,
+    known_types: Mapping[str, set[str]],
 ) -> Reading:
-    """Examine a file of plain rows. Raises `ImportFailed` if it is ambiguous."""
-    return _Examination(data, collections, choices).decide()
+    """Examine a file of plain rows. Raises `ImportFailed` if it is ambiguous.
+
+    `known_types` has the types that the undeclared fields have so far. This file's are added to it.
+    """
+    return _Examination(data, collections, choices).decide(known_types)
 
 
 class _Examination:
@@ -144,10 +151,19 @@ class _Examination:
                 for name, column in zip(names, zip(*strings, strict=True), strict=True):
                     yield name, numbers, column
 
-    def decide(self) -> Reading:
+    def decide(self, known_types: Mapping[str, set[str]]) -> Reading:
         reading = self._reading
         doubts = []
+        guessed = {
+            name: known_types[name]
+            for name, column in self._columns.items()
+            if name in known_types and column.expected is None and column.has_values
+        }
         for name, column in self._columns.items():
+            if guessed.get(name) == {"String"} and column.guessed_type():
+                reading.notes.append(f"{self._subject(name)} holds strings, as in earlier rows.")
+                reading.explained.add(name)
+                continue
             try:
                 self._require_all_digits(name, column)
                 self._decide_column(name, column)
@@ -155,10 +171,12 @@ class _Examination:
                 doubts.append(f"{self._subject(name)}: {error}")
                 if column.expected is None:
                     doubts[-1] += f" To keep it as text, pass {self._type_option(name, 'String')}."
+        if not doubts:
+            self._compare_spellings()
+            doubts += self._match_known_types(guessed)
         if doubts:
             start = f"{self._data.file.name} can be read in several ways, so no row was imported."
             raise ImportFailed("\n".join([start, *doubts]))
-        self._compare_spellings()
         reading.fields = {name for name, column in self._columns.items() if column.has_values}
         if self._layout and self._layout.titles:
             reading.notes.append(
@@ -166,6 +184,25 @@ class _Examination:
                 f"lines above it were not imported: {', '.join(self._layout.titles)}."
             )
         return reading
+
+    def _match_known_types(self, known_types: Mapping[str, set[str]]) -> Iterator[str]:
+        """Add the type of each column to the known ones, or yield a doubt if it differs."""
+        for name, known in known_types.items():
+            examples = self._columns[name].examples
+            guess = self._reading.columns.get(name, "String")
+            if not examples:  # Every cell stands for a missing value, unless it stays a string.
+                for kind in get_args(ColumnType):
+                    if known == {kind}:
+                        self._reading.columns[name] = kind
+            elif not known or guess in known:
+                known.add(guess)
+            else:
+                cell = examples.get(Kind.TEXT) or examples.get(Kind.CODE) or min(examples.values())
+                yield (
+                    f"{self._subject(name)}: {cell} would be a {guess}, but earlier rows have a "
+                    f"{min(known)}. Pass {self._type_option(name, min(known))} to convert the "
+                    f"column, or {self._type_option(name, guess)}."
+                )
 
     def _require_all_digits(self, name: str, column: Column) -> None:
         cell = column.examples.get(Kind.SHORTENED)

@@ -273,14 +273,24 @@ class _Loader:
             ) from None
         self._record(self._schema)
         options.choices.check_references(self._schema.collections)
+        known_types = self._stored_types()
         self._readings = {  # by the key of a plain file
-            data.key: find_reading(data, self._schema.collections, options.choices)
+            data.key: find_reading(data, self._schema.collections, options.choices, known_types)
             for data in source.data
             if data.digest
         }
         for reading in self._readings.values():
             report.notes += reading.notes
             report.warnings += reading.warnings
+
+    def _stored_types(self) -> dict[str, set[str]]:
+        """Return the types in the collection for the CSV columns that it does not declare."""
+        layouts = [data.format.layout for data in self._source.data]
+        if not (names := {name for each in layouts if each for name in each.names}):
+            return {}
+        collection = self._options.choices.collection
+        names -= {"id", "ttl", *self._schema.collections[collection].fields}
+        return self._target.stored_types(collection, sorted(names))
 
     def _import_schema(self, files: dict[str, str]) -> SchemaResult:
         names = tuple(sorted(self._collections))

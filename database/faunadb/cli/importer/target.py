@@ -5,7 +5,7 @@ recognizes a batch that it has already applied.
 """
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from heapq import merge
 
@@ -29,6 +29,7 @@ from faunadb.fql.importing.messages import (
 from faunadb.fql.wire.exports import DatabaseDefinition
 
 COUNTED_PER_QUERY = 100_000
+SAMPLED_PER_END = 100  # the documents with the lowest IDs, and as many with the highest
 # `toArray` reads in batches, which is faster than `first`.
 _COUNT = """let rest = (if (name == null) Credential else Collection(name)).all({ from: ID(from) })
 let next = rest.drop(size).take(1).toArray().first()
@@ -40,6 +41,19 @@ setting == wanted"""
 _CREATE_CHILD = "if (!Database.byName(fields.name).exists()) Database.create(fields).name"
 _COUNT_MISSING = """let coll: Any = if (Collection.byName(name).exists()) Collection(name) else null
 ids.where(id => coll == null || !coll.byId(id).exists()).length"""
+_STORED_TYPES = """let coll: Any = if (Collection.byName(name).exists()) Collection(name) else null
+let ends: Any = if (coll == null) [] else [coll.all(), coll.all().reverse()]
+let types = row => fields.map(field => {
+  let value: Any = row[field]
+  if (value isa String) "String"
+  else if (value isa Number) "Number"
+  else if (value isa Boolean) "Boolean"
+  else if (value isa Time) "Time"
+  else if (value isa Date) "Date"
+  else if (value isa Doc) "Ref<#{value.coll}>"
+  else ""
+})
+ends.flatMap(set => set.take(size).map(doc => types(doc.data)).toArray()).distinct()"""
 
 
 class Target(ClusterClient):
@@ -98,6 +112,13 @@ class Target(ClusterClient):
         """Return how many of `ids` have no document. The collection need not exist."""
         arguments = {"name": collection, "ids": [*map(str, ids)]}
         return int(self.query(_COUNT_MISSING, arguments)["data"])
+
+    def stored_types(self, collection: str, fields: Collection[str]) -> dict[str, set[str]]:
+        """Return the types that each field has in a sample, if `--type` can name them."""
+        arguments = {"name": collection, "fields": [*fields], "size": SAMPLED_PER_END}
+        rows = self.query(_STORED_TYPES, arguments)["data"] if fields else []
+        unnamed = {"", "Ref<Collection.Deleted>"}
+        return {name: {row[at] for row in rows} - unnamed for at, name in enumerate(fields)}
 
     def count(self, collection: str) -> tuple[int, int]:
         """Return the number of documents, and the time of the last read in microseconds."""

@@ -66,3 +66,74 @@ def test_generated_id_in_a_later_batch_protects_the_file(importer, monkeypatch):
     load(importer, "a.csv", "id,n\n1,1\n2,2\n", status=1)
 
     assert [1, 2] == values(importer)
+
+
+@pytest.mark.parametrize("cell", ["89073", "true", "2024-01-31", "1.500", "4.00638E+12"])
+def test_column_stays_text_if_the_stored_values_are_strings(importer, cell):
+    load(importer, "a.csv", "n;m\n01234;1\n")
+
+    output = load(importer, "b.csv", f"n;m\n{cell};2\n").stdout
+
+    assert ["01234", cell] == values(importer)
+    assert "look like" not in output
+    assert 3 == importer.store.data("A.all().fold(0, (sum, a) => sum + a.m)")
+
+
+@pytest.mark.parametrize(
+    ("stored", "cell", "type_name"),
+    [
+        ("1", "01234", "Number"),
+        ("true", "1", "Boolean"),
+        ("true", "yes", "Boolean"),
+        ("Time('2024-01-31T09:00:00Z')", "2024-02-01", "Time"),
+        ("Date('2024-01-31')", "2024-02-01T00:00:00Z", "Date"),
+        ("A('7')", "8", "Ref<A>"),
+    ],
+)
+def test_other_type_than_the_stored_one_stops_the_import(importer, stored, cell, type_name):
+    importer.store.data("Collection.create({ name: 'A' })")
+    importer.store.data(f"A.create({{ n: {stored} }}).id")
+
+    for options in (["--dry-run"], []):
+        error = load(importer, "b.csv", f"n\n{cell}\n", *options, status=1).stderr
+        assert f'"{cell}" in line 2' in error
+        assert f"--type 'A.n={type_name}'" in error
+    assert 1 == importer.store.data("A.all().count()")
+
+    load(importer, "b.csv", f"n\n{cell}\n", f"--type=A.n={type_name}")
+    assert 2 == importer.store.data(f"A.where(.n isa {type_name.replace('Ref<A>', 'A')}).count()")
+
+
+def test_column_of_missing_values_takes_the_stored_type(importer):
+    load(importer, "a.csv", "n,m\n1,1\n")
+
+    load(importer, "b.csv", "n,m\nNA,2\n")
+
+    assert [1] == importer.store.data("A.where(.n != null).map(.n).toArray()")
+
+
+def test_guess_is_accepted_if_some_stored_values_have_its_type(importer):
+    importer.store.data("Collection.create({ name: 'A' })")
+    importer.store.data("A.create({ n: 'x' }); A.create({ n: 1 })")
+
+    load(importer, "b.csv", "n\n2\n")
+
+    assert [1, 2, "x"] == values(importer)
+
+
+def test_reference_into_a_deleted_collection_has_no_type(importer):
+    importer.store.data("Collection.create({ name: 'A' }); Collection.create({ name: 'B' })")
+    importer.store.data("A.create({ n: B('1') }).id")
+    importer.store.data("B.definition.delete()")
+
+    load(importer, "b.csv", "n\n2\n")
+
+
+def test_files_of_one_import_agree_on_a_type(importer, folder):
+    (folder / "a.csv").write_text("n\n89073\n")
+    (folder / "b.csv").write_text("n\n01234\n")
+
+    assert "--type 'A.n=String'" in importer.run(folder, "--collection=A", status=1).stderr
+
+    importer.run(folder, "--collection=A", "--type=n=String")
+    assert ["01234", "89073"] == values(importer)
