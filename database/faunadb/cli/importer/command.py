@@ -100,6 +100,12 @@ import_options = option_group(
     ),
     click.option("--no-schema", is_flag=True, help="Ignore the .fsl files in SOURCE."),
     click.option(
+        "--allow-access",
+        is_flag=True,
+        help="Create roles and access providers even if they apply to data, identities or keys "
+        "that the database already has.",
+    ),
+    click.option(
         "--dry-run", is_flag=True, help="Check the schema and every record, but write nothing."
     ),
     click.option(

@@ -144,6 +144,10 @@ class Report:
         rate = count / max(time.monotonic() - self._began_s, 1e-3)
         return f"{count:,} records, {rate:,.0f}/s"
 
+    def add_access_rules(self, names: Sequence[str]) -> None:
+        verb = "would create" if self._is_dry_run else "created"
+        self.notes += [f"The import {verb} the {name}." for name in names]
+
     def add_schema_notes(self, notes: Sequence[Note]) -> None:
         for note in notes:
             self._notes["", note.kind, note.subject].count += note.count

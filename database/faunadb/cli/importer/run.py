@@ -43,7 +43,7 @@ from faunadb.cli.importer.sources.formats import RecordReader
 from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.cli.output import ProgressLine, show_result
-from faunadb.fql.fsl.files import parse_files
+from faunadb.fql.fsl.files import InvalidSchemaFiles, parse_files
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     FILE_CHANGED,
@@ -57,6 +57,7 @@ from faunadb.fql.importing.messages import (
     SchemaResult,
 )
 from faunadb.fql.importing.records import RecordDecoder, exported_id
+from faunadb.fql.importing.schema import access_rules
 from faunadb.fql.wire.exports import DatabaseDefinition
 from faunadb.model.schema import SystemCollection
 
@@ -75,6 +76,7 @@ class Options:
     choices: Choices
     schema: str
     no_schema: bool
+    allow_access: bool
     dry_run: bool
     write_schema: Path | None
     rejects: Path
@@ -179,6 +181,8 @@ def _import_children(
                 f"schema and its {sum(child.document_counts.values()):,} records only if it "
                 "exists."
             )
+            with suppress(InvalidSchemaFiles):
+                report.add_access_rules(access_rules(parse_files(child.schema).definitions))
             yield from _import_children(None, options, child, rejects, path)
         else:
             yield from _import_tree(target, options, child, report, path).items()
@@ -272,6 +276,7 @@ class _Loader:
                 "Correct a copy of the files and pass it with --schema."
             ) from None
         self._record(self._schema)
+        report.add_access_rules(self._schema.access_rules)
         options.choices.check_references(self._schema.collections)
         known_types = self._stored_types()
         self._readings = {  # by the key of a plain file
@@ -295,7 +300,8 @@ class _Loader:
     def _import_schema(self, files: dict[str, str]) -> SchemaResult:
         names = tuple(sorted(self._collections))
         exported = frozenset(data.collection for data in self._source.data if not data.digest)
-        request = SchemaImport(files, names, self._options.dry_run, exported)
+        options = self._options
+        request = SchemaImport(files, names, options.dry_run, exported, options.allow_access)
         return self._target.import_schema(request)
 
     def _record(self, schema: SchemaResult) -> None:

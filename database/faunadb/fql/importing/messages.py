@@ -40,12 +40,14 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     Each of `collections` that is still missing then is created without field definitions.
     `exported` are the collections whose documents will be written as they are. The request is
     refused if a migration separates the definition of one in `files` from the existing one.
+    `allow_access` permits new roles and access providers that apply to existing data or secrets.
     """
 
     files: dict[str, str] = {}
     collections: tuple[str, ...] = ()
     dry_run: bool = False
     exported: frozenset[str] = frozenset()
+    allow_access: bool = False
 
 
 class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):
@@ -175,12 +177,14 @@ class SchemaResult(msgspec.Struct, frozen=True):
     """The number of definitions that were created, and every collection by name and alias.
 
     `can_convert` is whether the member accepts a `ConvertedImport` and an `AcceptedIds`.
+    `access_rules` are the created roles and access providers, such as "role customer".
     """
 
     created: int
     collections: dict[str, CollectionShape]
     notes: list[Note]
     can_convert: bool = False
+    access_rules: list[str] = []
 
 
 class Duplicate(msgspec.Struct, frozen=True, order=True):

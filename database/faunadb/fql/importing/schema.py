@@ -12,12 +12,14 @@ the following and reports it:
 
 from collections.abc import Iterable
 
+from faunadb.errors import QueryError
 from faunadb.fql.catalog.error_locations import render_errors
 from faunadb.fql.catalog.validate_schema import find_schema_errors
 from faunadb.fql.fsl.files import (
     KINDS,
     MAIN,
     Change,
+    DefinitionKey,
     Files,
     InvalidSchemaFiles,
     check_file_names,
@@ -27,6 +29,7 @@ from faunadb.fql.fsl.files import (
     parse_files,
 )
 from faunadb.fql.fsl.printer import print_definition
+from faunadb.fql.importing.access import granting_access
 from faunadb.fql.importing.messages import (
     CollectionShape,
     NoteKind,
@@ -72,7 +75,7 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
     wanted = parse_files(request.files).definitions
     kept = [each for each in diff_definitions(live, wanted) if each.before and each.after]
     for change in kept:
-        notes.add(NoteKind.DEFINITION_KEPT, _describe(change))
+        notes.add(NoteKind.DEFINITION_KEPT, _describe(change.key))
     files = _with_collections(files, request.collections, notes)
     created = []
     if files != before:
@@ -82,6 +85,14 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
                 "schema, and run the import again."
             )
         check_file_names(files)
+        if not request.allow_access and (granting := [*granting_access(rt, live, wanted)]):
+            raise QueryError(
+                "invalid_request",
+                "The import would give access to existing data, identities or keys, which may have "
+                f"been revoked on purpose, by creating: {', '.join(map(_describe, granting))}. "
+                "Nothing was imported into this database. To create them, pass --allow-access. "
+                "Otherwise remove them from a copy of the .fsl files, or pass --no-schema.",
+            )
         created = _apply(rt, files, notes)
     for key in (change.key for change in kept):
         if key[0] == SystemCollection.COLLECTION and key[1] in request.exported:
@@ -89,11 +100,17 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
     collections = dict(rt.schema.collections)
     collections |= {each.id: each for each in rt.redefined.values() if each is not None}
     shapes = collection_shapes(collections.values())
-    return SchemaResult(len(created), shapes, notes.all(), can_convert=True)
+    rules = access_rules(change.key for change in created)
+    return SchemaResult(len(created), shapes, notes.all(), can_convert=True, access_rules=rules)
 
 
-def _describe(change: Change) -> str:
-    return f"{KINDS[SystemCollection(change.key[0])]} {change.key[1]}"
+def access_rules(keys: Iterable[DefinitionKey]) -> list[str]:
+    """Return the kind and the name of each role and access provider among `keys`."""
+    return [_describe(key) for key in keys if key[0] in ADMIN_ONLY_COLLECTIONS]
+
+
+def _describe(key: DefinitionKey) -> str:
+    return f"{KINDS[SystemCollection(key[0])]} {key[1]}"
 
 
 def _with_new_items(current: Files, imported: Files) -> Files:
@@ -166,12 +183,12 @@ def _apply(rt: Runtime, files: Files, notes: Notes) -> list[Change]:
 def _note_leniency(rt: Runtime, change: Change, notes: Notes) -> None:
     fields = change.after or {}
     if not is_identifier(change.key[1]):
-        notes.add(NoteKind.LEGACY_NAME, _describe(change))
+        notes.add(NoteKind.LEGACY_NAME, _describe(change.key))
     role = fields.get("role")
     if role and role not in BUILT_IN_ROLES and not find_definition(rt, SystemCollection.ROLE, role):
-        notes.add(NoteKind.SCHEMA_PROBLEM, f"{_describe(change)}: Role `{role}` does not exist")
+        notes.add(NoteKind.SCHEMA_PROBLEM, f"{_describe(change.key)}: Role `{role}` does not exist")
     if fields.get("migrations"):
         try:
             plan_migration(rt, fields, None, has_documents=False)
         except MigrationError:
-            notes.add(NoteKind.STALE_MIGRATIONS, _describe(change))
+            notes.add(NoteKind.STALE_MIGRATIONS, _describe(change.key))

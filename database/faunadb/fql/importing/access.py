@@ -1,0 +1,48 @@
+"""The check that an import does not restore access that was revoked after the export."""
+
+from collections.abc import Iterator
+
+from faunadb.fql.fsl.files import DefinitionKey, Definitions
+from faunadb.fql.runtime.authorization import as_object_list
+from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.state import Runtime
+from faunadb.model.schema import CollectionDefinition, SystemCollection
+
+
+def granting_access(rt: Runtime, live: Definitions, wanted: Definitions) -> Iterator[DefinitionKey]:
+    """Yield the new roles and access providers that apply to something the database already has.
+
+    The keys that a parent holds for this database are not visible here. A role therefore counts
+    not only for its members and holders, but also for its privileges.
+    """
+    new = sorted(wanted.keys() - live.keys())
+    roles = [key for key in new if key[0] == SystemCollection.ROLE]
+    assigned = set(_assigned_roles(rt, live)) if roles else set()
+    for key in roles:
+        entries = as_object_list(wanted[key]["membership"])
+        entries += as_object_list(wanted[key]["privileges"])
+        if key[1] in assigned or any(_is_in_use(rt, each["resource"]) for each in entries):
+            yield key
+    if live:  # The issuer's JWTs for this database may still be valid.
+        yield from (key for key in new if key[0] == SystemCollection.ACCESS_PROVIDER)
+
+
+def _assigned_roles(rt: Runtime, live: Definitions) -> Iterator[object]:
+    """Yield the names of the roles that keys, functions and access providers have."""
+    for key in rt.view.scan(SystemCollection.KEY):
+        rt.charge(READ_STEPS)
+        if key.data.get("database") is None:
+            yield key.data.get("role")
+    for fields in live.values():
+        yield fields.get("role")
+        entries = fields.get("roles")
+        for entry in entries if isinstance(entries, list) else [entries]:
+            yield entry.get("role") if isinstance(entry, dict) else entry
+
+
+def _is_in_use(rt: Runtime, name: str) -> bool:
+    """Return whether `name` is an existing function, or a collection that has had documents."""
+    found = rt.schema.names.get(name)
+    if isinstance(found, CollectionDefinition):
+        return not rt.view.is_empty(found.id)
+    return found is not None

@@ -1,0 +1,82 @@
+"""Roles and access providers that an import creates in a database that is in use."""
+
+import pytest
+
+from support.exporting import export
+from support.fql.engine_store import EngineStore
+from support.fql.pushes import push
+from support.importing import tagged, write_export
+
+COLLECTIONS = "collection User {}\ncollection Note {}\n"
+MEMBER = "role member { membership User\n privileges Note { read } }\n"
+PROVIDER = """access provider login {
+  issuer "https://issuer.example"
+  jwks_uri "https://issuer.example/keys"
+  role member
+}"""
+RULES = "Role.all().count() + AccessProvider.all().count()"
+
+
+@pytest.mark.parametrize(
+    ("setup", "deleted", "name"),
+    [
+        ("User.create({})", "Role.byName('member')", "role member"),
+        ("Note.create({})", "Role.byName('member')", "role member"),
+        ("null", "AccessProvider.byName('login')", "access provider login"),
+    ],
+)
+def test_deleted_access_returns_only_on_request(importer, folder, setup, deleted, name):
+    store = importer.store
+    push(store, COLLECTIONS + MEMBER + PROVIDER * ("provider" in name))
+    store.data(setup)
+    export(store, folder)
+    store.data(f"{deleted}!.delete()")
+    count = store.data(RULES)
+
+    for options in (["--dry-run"], []):
+        error = importer.run(folder, *options, status=1).stderr
+        assert name in error
+        assert "--allow-access" in error
+    importer.run(folder, "--no-schema")
+    assert name in importer.run(folder, "--allow-access", "--dry-run").stdout
+    assert count == store.data(RULES)
+
+    assert name in importer.run(folder, "--allow-access").stdout
+    assert count + 1 == store.data(RULES)
+
+
+def test_new_database_gets_its_roles_and_the_summary_names_them(importer, folder):
+    write_export(folder, {"User": [tagged("User", 1)]}, COLLECTIONS + MEMBER + PROVIDER)
+
+    assert "would create the role member" in importer.run(folder, "--dry-run").stdout
+    output = importer.run(folder).stdout
+
+    assert "created the role member" in output
+    assert "created the access provider login" in output
+    assert "created the" not in importer.run(folder).stdout
+
+
+def test_role_for_only_the_imported_collections_needs_no_request(importer, folder):
+    push(importer.store, "collection Other {}\ncollection User {}")
+    importer.store.data("Other.create({}); Key.create({ role: 'server' })")
+
+    importer.run(write_export(folder, {"User": [tagged("User", 1)]}, COLLECTIONS + MEMBER))
+
+    assert 1 == importer.store.data(RULES)
+
+
+def test_dry_run_names_the_roles_of_a_missing_child(importer, folder):
+    source = EngineStore()
+    source.data("Database.create({ name: 'eu' })")
+    source.data("Role.create({ name: 'member' })", "eu:admin")
+    export(source, folder)
+
+    assert "would create the role member" in importer.run(folder, "--dry-run").stdout
+
+
+def test_role_that_an_existing_function_names_needs_a_request(importer, folder):
+    importer.run(write_export(folder, {}, "@role(member) function run() { 1 }"))
+
+    result = importer.run(write_export(folder, {}, "role member {}"), status=1)
+
+    assert "role member" in result.stderr
