@@ -43,7 +43,7 @@ from faunadb.cli.importer.sources.formats import RecordReader
 from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.cli.output import ProgressLine, show_result
-from faunadb.fql.fsl.files import parse_files
+from faunadb.fql.fsl.files import InvalidSchemaFiles, parse_files
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     FILE_CHANGED,
@@ -57,6 +57,7 @@ from faunadb.fql.importing.messages import (
     SchemaResult,
 )
 from faunadb.fql.importing.records import RecordDecoder, exported_id
+from faunadb.fql.importing.schema import access_rules
 from faunadb.fql.wire.exports import DatabaseDefinition
 from faunadb.model.schema import SystemCollection
 
@@ -75,6 +76,7 @@ class Options:
     choices: Choices
     schema: str
     no_schema: bool
+    allow_access: bool
     dry_run: bool
     write_schema: Path | None
     rejects: Path
@@ -179,6 +181,8 @@ def _import_children(
                 f"schema and its {sum(child.document_counts.values()):,} records only if it "
                 "exists."
             )
+            with suppress(InvalidSchemaFiles):
+                report.add_access_rules(access_rules(parse_files(child.schema).definitions))
             yield from _import_children(None, options, child, rejects, path)
         else:
             yield from _import_tree(target, options, child, report, path).items()
@@ -272,9 +276,11 @@ class _Loader:
                 "Correct a copy of the files and pass it with --schema."
             ) from None
         self._record(self._schema)
+        report.add_access_rules(self._schema.access_rules)
         options.choices.check_references(self._schema.collections)
+        known_types = self._stored_types()
         self._readings = {  # by the key of a plain file
-            data.key: find_reading(data, self._schema.collections, options.choices)
+            data.key: find_reading(data, self._schema.collections, options.choices, known_types)
             for data in source.data
             if data.digest
         }
@@ -282,9 +288,21 @@ class _Loader:
             report.notes += reading.notes
             report.warnings += reading.warnings
 
+    def _stored_types(self) -> dict[str, set[str]]:
+        """Return the types in the collection for the CSV columns that it does not declare."""
+        layouts = [data.format.layout for data in self._source.data]
+        if not (names := {name for each in layouts if each for name in each.names}):
+            return {}
+        collection = self._options.choices.collection
+        names -= {"id", "ttl", *self._schema.collections[collection].fields}
+        return self._target.stored_types(collection, sorted(names))
+
     def _import_schema(self, files: dict[str, str]) -> SchemaResult:
         names = tuple(sorted(self._collections))
-        return self._target.import_schema(SchemaImport(files, names, self._options.dry_run))
+        exported = frozenset(data.collection for data in self._source.data if not data.digest)
+        options = self._options
+        request = SchemaImport(files, names, options.dry_run, exported, options.allow_access)
+        return self._target.import_schema(request)
 
     def _record(self, schema: SchemaResult) -> None:
         earlier = 0 if self._options.dry_run else self._report.definitions_count
@@ -376,7 +394,7 @@ class _Loader:
             f"{import_id}/{data.key}{variant}/{first}",
             data.origin,
             reading.columns,
-            file=f"{import_id}/{data.file.name}" if data.digest else "",
+            file=f"{import_id}/{data.file.name}" if choices.collection else "",
             digest=data.digest and data.digest + variant + reading.variant,
             series=self._series(data),
             types=types,
@@ -425,10 +443,11 @@ class _Loader:
                 name = header.file.removeprefix(f"{self._options.import_id}/")
                 raise ImportFailed(
                     f"{name} has changed since its rows were loaded into {header.collection}, and "
-                    "loading it again would duplicate those without an ID. Put only the corrected "
-                    "or new rows into a file with another name. To load every row anyway, pass a "
-                    "new --import-id. Other options for reading it, such as --type or --decimal, "
-                    "also count as a change. To apply them, delete the collection first."
+                    "loading it again would duplicate those that lack an ID in either version. Put "
+                    "only the corrected or new rows into a file with another name. To load every "
+                    "row anyway, pass a new --import-id. Other options for reading it, such as "
+                    "--type or --decimal, also count as a change. To apply them, delete the "
+                    "collection first."
                 ) from None
             if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
                 raise
@@ -503,6 +522,12 @@ def _verify(target: Target | None, source: Source, report: Report) -> None:
             continue
         counts.stored, read_us = target.count(name)
         expected = counts.imported - (counts.expiring if counts.first_expiry_us <= read_us else 0)
+        if counts.unchecked:
+            report.warnings.append(
+                f"{name}: an earlier run imported {counts.unchecked:,} of the rows. This run did "
+                "not write them, and cannot check whether they still exist. To load them again, "
+                "pass a new --import-id, which duplicates any without an ID that do exist."
+            )
         if counts.dangling:
             report.problems.append(
                 f"{name}: {counts.dangling:,} existing documents still refer to a deleted "

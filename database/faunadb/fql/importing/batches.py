@@ -37,6 +37,7 @@ from faunadb.fql.importing.messages import (
     NoteKind,
     Notes,
 )
+from faunadb.fql.importing.migrated import MIGRATE_EXPORT, lacks_migration
 from faunadb.fql.importing.receipts import RECEIPTS, put_receipt, receipt_id
 from faunadb.fql.importing.records import Record, RecordDecoder
 from faunadb.fql.importing.schema import collection_shapes
@@ -110,8 +111,8 @@ def import_batch(
     if missing := writer.decoder.values.missing_collections:
         return BatchResult(missing_collections=sorted(missing)[:MISSING_COLLECTIONS_MAX])
     result.notes = writer.notes.all()
-    if batch.file and writer.has_generated_ids:
-        _require_unchanged_file(view, definition, batch)
+    if batch.file and (writer.has_generated_ids or writer.accepted):
+        _require_unchanged_file(view, definition, batch, has_ids=not writer.has_generated_ids)
     if receipt is None or list(result.rejects) != rejected:
         put_receipt(view, definition, batch_id, {"result": msgspec.msgpack.encode(result)})
     ttls = {each: ttl for each, ttl in writer.accepted.items() if each not in batch.accepted}
@@ -151,13 +152,23 @@ def _staged_constraints(coll: CollectionDefinition) -> tuple[IndexDefinition, ..
     return coll.staged.constraints if coll.staged else ()
 
 
-def _require_unchanged_file(view: View, coll: CollectionDefinition, batch: BatchImport) -> None:
-    """Record the digest of the batch's file, or raise `QueryError` if another one is recorded."""
+def _require_unchanged_file(
+    view: View, coll: CollectionDefinition, batch: BatchImport, *, has_ids: bool
+) -> None:
+    """Record the digest of the batch's file, or raise `QueryError` if another one is recorded.
+
+    A file may change only while every row of every version `has_ids`, by which it is recognized.
+    """
     file_id = receipt_id(coll, [batch.file], ())
-    if (receipt := view.get(RECEIPTS, file_id)) is None:
-        put_receipt(view, coll, file_id, {"digest": batch.digest})
-    elif receipt.data["digest"] != batch.digest:
-        raise QueryError(FILE_CHANGED, "Rows without IDs were imported from another version.")
+    if (receipt := view.get(RECEIPTS, file_id)) is not None:
+        had_ids = receipt.data.get("has_ids", False)
+        if receipt.data["digest"] != batch.digest and not (had_ids and has_ids):
+            raise QueryError(
+                FILE_CHANGED, "Rows without IDs cannot be matched with another version."
+            )
+        if has_ids or not had_ids:
+            return
+    put_receipt(view, coll, file_id, {"digest": batch.digest, "has_ids": has_ids})
 
 
 def _stored_result(receipt: Document) -> BatchResult:
@@ -165,7 +176,7 @@ def _stored_result(receipt: Document) -> BatchResult:
     assert isinstance(stored, bytes)
     result = msgspec.msgpack.decode(stored, type=BatchResult)
     result.repeated = result.imported
-    result.deleted = result.dangling = 0
+    result.deleted = result.unchecked = result.dangling = 0
     return result
 
 
@@ -208,17 +219,22 @@ class _BatchWriter:
 
     def recheck(self, position: int, line: bytes) -> None:
         """Compare the database with a record that an earlier request has accepted."""
+        result = self._result
         try:
             record = self.decoder.decode(line)
         except InvalidRecord:
-            return  # The schema has changed, or a credential's document is reported as rejected.
-        may_have_expired = not record.is_exported and self._default_ttl is not None
-        if record.id is None or may_have_expired or self._has_expired(record):
+            # The schema has changed, or a credential's document is reported as rejected.
+            result.unchecked += 1
             return
-        result = self._result
-        existing = self._find(record.id)
+        if self._has_expired(record):
+            return
+        existing = None if record.id is None else self._find(record.id)
         if existing is None:
-            result.deleted += 1
+            may_have_expired = not record.is_exported and self._default_ttl is not None
+            if record.id is None or may_have_expired:
+                result.unchecked += 1
+            else:
+                result.deleted += 1
         elif not record.is_exported:
             return
         elif not self._is_credential:
@@ -314,6 +330,10 @@ class _BatchWriter:
 
     def _put_exported(self, doc_id: int, record: Record) -> Time | None:
         definition = self._definition
+        if definition.migrations and record.ts_us is not None:
+            is_wrong = any(kind is NoteKind.WRONG_TYPE for kind, _ in self.decoder.values.notes)
+            if lacks_migration(definition, record.fields, record.ts_us, has_wrong_type=is_wrong):
+                raise InvalidRecord(f"it precedes a migration of the collection. {MIGRATE_EXPORT}")
         document = Document(definition.id, doc_id, None, record.fields, record.ttl, record.ts_us)
         try:
             self._view.put_imported(definition, document, enforce_unique=True)

@@ -38,11 +38,16 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     """A request to add the definitions in `files` that the database does not have yet.
 
     Each of `collections` that is still missing then is created without field definitions.
+    `exported` are the collections whose documents will be written as they are. The request is
+    refused if a migration separates the definition of one in `files` from the existing one.
+    `allow_access` permits new roles and access providers that apply to existing data or secrets.
     """
 
     files: dict[str, str] = {}
     collections: tuple[str, ...] = ()
     dry_run: bool = False
+    exported: frozenset[str] = frozenset()
+    allow_access: bool = False
 
 
 class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):
@@ -64,8 +69,8 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     """The header of a batch. The same `key`, collection and records are applied only once.
 
     - `columns` has the type to assume for each CSV column that the schema does not declare.
-    - `file` and `digest` identify a file of plain rows and its content. Once a row has received a
-      generated ID, such rows are refused for the same `file` with another `digest`.
+    - `file` and `digest` identify a file for `--collection` and its content. The same `file` is
+      refused with another `digest` if a row of either version needs a generated ID.
     - `series` identifies all versions of a file. `accepted` are the IDs in this batch that the
       series has accepted before. Their documents are not written again if they have been deleted.
     - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another
@@ -172,12 +177,14 @@ class SchemaResult(msgspec.Struct, frozen=True):
     """The number of definitions that were created, and every collection by name and alias.
 
     `can_convert` is whether the member accepts a `ConvertedImport` and an `AcceptedIds`.
+    `access_rules` are the created roles and access providers, such as "role customer".
     """
 
     created: int
     collections: dict[str, CollectionShape]
     notes: list[Note]
     can_convert: bool = False
+    access_rules: list[str] = []
 
 
 class Duplicate(msgspec.Struct, frozen=True, order=True):
@@ -197,6 +204,7 @@ class BatchResult(msgspec.Struct):
     - `missing_collections` are named by references. If there are any, nothing was consumed, and the
       client must create them and send the batch again.
     - `deleted` documents existed after an earlier import, and are gone. They count as `repeated`.
+    - `unchecked` records were accepted by an earlier request, and may have been deleted since.
     - `dangling` documents exist, but refer to a deleted collection where their record does not.
     - `duplicates` involve the documents of this batch, and exist now. A receipt stores None.
     """
@@ -212,6 +220,7 @@ class BatchResult(msgspec.Struct):
     notes: list[Note] = []
     missing_collections: list[str] = []
     deleted: int = 0
+    unchecked: int = 0
     dangling: int = 0
     duplicates: list[Duplicate] | None = None
 
