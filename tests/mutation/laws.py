@@ -17,8 +17,8 @@ MUTATIONS = (
     Mutation(
         name="reverse of a sorted set keeps the order of its ties",
         file=SETS,
-        old="replace(self, source=self.source.reverse(), orderings=flipped)",
-        new="replace(self, orderings=flipped)",
+        old="OrderSet(self.source.reverse(), flipped,",
+        new="OrderSet(self.source, flipped,",
         test=LIST,
     ),
     Mutation(

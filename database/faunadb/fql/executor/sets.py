@@ -216,7 +216,8 @@ class AllSet(SetValue):
                 yield doc, doc_id
 
     def reverse(self) -> SetValue:
-        return replace(self, backward=not self.backward)
+        backward = not self.backward
+        return AllSet(self.coll, self.lower, self.upper, backward, self.at, self.size, self.author)
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -343,7 +344,10 @@ class IndexSet(SetValue):
         return self.backing or (None if coll is None else coll.index(self.index))
 
     def reverse(self) -> SetValue:
-        return replace(self, backward=not self.backward)
+        return IndexSet(
+            self.coll, self.index, self.terms, self.lower, self.upper, not self.backward,
+            self.at, self.size, self.author, self.origin, self.backing,
+        )  # fmt: skip
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -445,7 +449,7 @@ class WhereSet(SetValue):
         return Where(open_set(rt, self.source, after, demand.with_values), self.function, self.at)
 
     def reverse(self) -> SetValue:
-        return replace(self, source=self.source.reverse())
+        return WhereSet(self.source.reverse(), self.function, self.at, self.size)
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -757,7 +761,7 @@ class OrderSet(SetValue):
             (function, not descending) for function, descending in self.orderings or BY_VALUE
         )
         # Elements with equal keys keep the order of the source.
-        return replace(self, source=self.source.reverse(), orderings=flipped)
+        return OrderSet(self.source.reverse(), flipped, self.at, self.size, self.needed)
 
 
 SETS: dict[str, type[SetValue]] = {
@@ -835,15 +839,16 @@ def _is_unfiltered(rt: Runtime, source: SetValue) -> bool:
 
 def reversed_set(rt: Runtime, source: SetValue) -> SetValue:
     """Charge for copying the tree of `source`, whose branches may be shared, and reverse it."""
-    pending = [source]
-    while pending:
-        part = pending.pop()
+    parts = [source]
+    for part in parts:
         rt.charge(1 + len(part.items) // COPIED_ELEMENTS_PER_STEP if type(part) is ArraySet else 1)
-        pending += parts_of(part).values()
+        parts += parts_of(part).values()
     return source.reverse()
 
 
 def parts_of(source: SetValue) -> dict[str, SetValue]:
     """Return the sets from which `source` is derived, by the names of their fields."""
-    names = ("source", "first", "second")
-    return {name: getattr(source, name) for name in names if hasattr(source, name)}
+    if type(source) is ConcatSet:
+        return {"first": source.first, "second": source.second}
+    inner = getattr(source, "source", None)
+    return {} if inner is None else {"source": inner}
