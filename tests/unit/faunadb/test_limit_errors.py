@@ -169,7 +169,7 @@ CASES: dict[str, tuple[Trigger, str, str, str]] = {
         fql("Set.sequence(0, 16001).toArray()"), TOO_LARGE, "limit=16000", "hint: Read the set in",
     ),
     "distinct": (
-        fql("Set.sequence(0, 16001).distinct()"), TOO_LARGE, "limit=16000", "hint: Narrow the set",
+        fql("Set.sequence(0, 16001).distinct().toArray()"), TOO_LARGE, "limit=16000", "narrow it",
     ),
     "page size": (
         fql("Set.single(1).pageSize(16001)"), "400 invalid_bounds", "16000", "hint: Use a size",

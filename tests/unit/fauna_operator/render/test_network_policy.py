@@ -233,14 +233,15 @@ def test_unrelated_policy_is_not_deleted() -> None:
 def test_rejected_policy_is_reported_and_does_not_stop_the_cluster() -> None:
     class Rejecting(fake_cluster.ClusterEnvironment):
         async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
-            if manifest["kind"] == POLICY[0]:
+            if manifest["kind"] == POLICY[0] and POLICY in self.objects:
                 raise Refused("must specify a peer", code="422")
             return await super().patch(manifest, apply=apply, status=status)
 
     env = Rejecting()
     env.put(fake_cluster.resource(replicas=1))
+    converge(env)
 
     converge(env, extraPeers=[{}])
 
-    assert ("False", "CreateRefused") == fake_cluster.conditions(env)["Ready"]
+    assert ("False", "ChangeRefused") == fake_cluster.conditions(env)["Ready"]
     assert "True" == fake_cluster.conditions(env)["Available"][0]

@@ -46,7 +46,7 @@ def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str,
         return json.loads(message.read_text())
 
     # The backup exists, so the command verifies it and needs no member.
-    backup = ("create", *BACKUP, "--members=m1:1", f"--tls-dir={folder}")
+    backup = ("create", *BACKUP, "--members=m1:1", f"--tls-dir={folder}", "--allow-existing")
     yield "backup", run(*backup)
     yield "backup with archive check", run(*backup, "--verify-archive-until=2100-01-01T00:00:00Z")
     yield "verify", run("verify", *BACKUP)

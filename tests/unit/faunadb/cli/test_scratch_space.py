@@ -21,7 +21,7 @@ from support.backup.history import History
 
 MEMBERS = f"--members=m1:1 --tls-dir=DIR --cluster-id={CLUSTER_ID}"
 WITH_SCRATCH = (
-    f"create {MEMBERS} --backup-id=b2 --verify=restore",
+    f"create {MEMBERS} --backup-id=b2 --verify=restore --allow-existing",
     f"verify --cluster-id={CLUSTER_ID} --backup-id=b2 --restore",
 )
 RESTORE = f"restore --cluster-id={'ab' * 16} --incarnation=1 --member-id=1 --name=m1"

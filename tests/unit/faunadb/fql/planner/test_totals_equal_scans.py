@@ -34,6 +34,7 @@ ODD_TERMS = ["1.0", "-0.0", "Math.NaN", "[1]", "[]", "{ x: 1 }", "'m'.padEnd(110
 ODD_TERMS += ["TransactionTime()", 'Time("2020-01-01T00:00:00Z")']
 INTEGERS = ["0", "1", "-1", "7", "2147483647", f"{2**63 - 1}", f"-{2**63 - 1}", "null"]
 ODD_NUMBERS = ["0.1", "1.0", "1e308", "'1'", "false", "[1]", "R.byId(1)"]
+EITHER = "compute either = (d => if (d.a isa String || d.a isa Number) d.a else d.b)"
 TERMS = [".a", ".b", ".c", ".d", ".o.x", "mva(.tags)", ".either"]
 SUMS = [".n", ".m", ".o.n"]
 ELEMENTS = ["d.tags.distinct().toSet()", "(d.tags ?? []).toSet().distinct()", "d.tags.toSet()"]
@@ -104,7 +105,7 @@ class Scenario:
         self.push(staged=staged)
 
     def push(self, *, staged: bool = False) -> None:
-        lines = ["history_days 1", "compute either = (.a ?? .b)", self.members]
+        lines = ["history_days 1", EITHER, self.members]
         for number, (terms, sums) in enumerate(self.indexes):
             values = self.rng.choice(["", "", "values [.n];", "values [mva(.tags)];"])
             aggregates = ", ".join(["count", *(f"sum({path})" for path in sums)])
