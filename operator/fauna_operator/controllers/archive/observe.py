@@ -1,6 +1,7 @@
 """The reads of the archive controller: certificates, backups, the archiver and its report."""
 
 import asyncio
+from contextlib import suppress
 
 import msgspec
 
@@ -47,6 +48,8 @@ async def observe(
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
     deployment = _if_owned(archiver.result(), desired)
+    live_replayer = if_own(replayer.result(), desired.name)
+    desired = await _with_usable_selector(kube, desired, deployment or live_replayer)
     secrets = {
         item["metadata"]["name"]: secret_data(item)
         for item in listed.result()
@@ -59,7 +62,7 @@ async def observe(
         status=cluster_status(resource),
         ca=pki.authorities(secrets.get(names.ca(desired.name), {})),
         certificates=client_certificates(desired, secrets),
-        replayer=if_own(replayer.result(), desired.name),
+        replayer=live_replayer,
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
@@ -90,6 +93,26 @@ async def observe(
     restores = await active_restores(kube, namespace) if can_expire else []
     in_use = frozenset(backup_in_use(each).backup_name for each in restores)
     return msgspec.structs.replace(observed, report=report, in_use=in_use)
+
+
+async def _with_usable_selector(
+    kube: KubernetesReader, desired: Desired, deployment: Object | None
+) -> Desired:
+    """Keep the node selector of `deployment` while no Node matches that of the spec.
+
+    A new selector would stop the old pod first, and with it the archiving or the replay.
+    """
+    if deployment is None:
+        return desired
+    rules = desired.spec.scheduling
+    live = deployment["spec"]["template"]["spec"].get("nodeSelector", {})
+    if rules.node_selector.items() <= live.items():
+        return desired
+    with suppress(Refused):  # The operator may lack the permission.
+        if not await kube.find("Node", "", rules.node_selector):
+            rules = msgspec.structs.replace(rules, node_selector=live)
+    spec = msgspec.structs.replace(desired.spec, scheduling=rules)
+    return msgspec.structs.replace(desired, spec=spec)
 
 
 async def _is_store_exclusive(

@@ -23,6 +23,7 @@ from support.k8s.fake_jobs import (
     has_finalizer,
     new_environment,
 )
+from support.k8s.zoned_cluster import zoned_node
 
 DAY = 86_400.0
 
@@ -42,6 +43,24 @@ def backup_certificate(env: BackupEnvironment) -> x509.Certificate:
 
 def add_backup(env: BackupEnvironment, name: str, **status: Any) -> None:
     env.put({**backup(name), "status": {"startedAt": iso(env.now), **status}})
+
+
+def test_archiver_keeps_its_node_selector_until_a_node_matches_the_new_one() -> None:
+    env = with_ca(new_environment())
+    env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["archive"] = {"enabled": True}
+
+    def pool_after(wanted: str) -> str:
+        spec = env.objects["FaunaCluster", CLUSTER]["spec"]
+        spec["scheduling"] = {"nodeSelector": {"pool": wanted}}
+        for _ in range(3):
+            reconcile(env)
+        pod = env.objects["Deployment", f"{CLUSTER}-archive"]["spec"]["template"]["spec"]
+        return str(pod["nodeSelector"]["pool"])
+
+    assert ["old", "old"] == [pool_after("old"), pool_after("new")]
+    assert 1 == sum("Deployment" in line for line in env.log)
+    env.put(zoned_node("n1", "a", "new"))
+    assert "new" == pool_after("new")
 
 
 def test_backup_certificate_contains_cluster_and_role() -> None:
