@@ -65,7 +65,7 @@ def combined(state: ConditionState, *findings: tuple[AnyReason, str] | None) -> 
     ('True', 'MemberDown', '3 is down; NodeShared: 1 and 2 are on n1')
     """
     status, reason, message = state
-    distinct = dict.fromkeys(each for each in findings if each and each[1] and each != state[1:])
+    distinct = dict.fromkeys(each for each in findings if each and each[1] not in message)
     others = [f"{name}: {text}" for name, text in distinct]
     return status, reason, "; ".join(filter(None, (message, *others)))
 

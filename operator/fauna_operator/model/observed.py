@@ -63,6 +63,7 @@ class Pod(msgspec.Struct, frozen=True):
     problem: Problem | None = None  # why it is not running
     tolerations: tuple[Toleration, ...] = ()  # including those that admission has added
     avoided_zones: tuple[str, ...] = ()  # those that the operator has ruled out for it
+    exclusive_labels: tuple[str, ...] = ()  # the node labels whose value it shares with no member
     orphaned: bool = False  # has no owner, as after `kubectl delete --cascade=orphan`
 
     @property

@@ -134,9 +134,11 @@ def _count_by_domain(
 def _avoids_others(
     pod: Manifest, node: Manifest, nodes: Sequence[Manifest], pods: Sequence[Manifest]
 ) -> bool:
+    """The terms of the running pods count too. All pods have the labels that these select."""
     return not any(
-        _count_by_domain(term, nodes, pods).get(_labels(node).get(term["topologyKey"], ""))
-        for term in pod["spec"].get("affinity", {}).get("podAntiAffinity", {}).get(REQUIRED, ())
+        _count_by_domain(term, nodes, avoided).get(_labels(node).get(term["topologyKey"], ""))
+        for owner, avoided in ((pod, pods), *((each, [each]) for each in pods))
+        for term in owner["spec"].get("affinity", {}).get("podAntiAffinity", {}).get(REQUIRED, ())
     )
 
 

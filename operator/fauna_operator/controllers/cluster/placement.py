@@ -14,7 +14,7 @@ from functools import cached_property
 
 import msgspec
 
-from fauna_operator.model import Desired, Node, Observed, Pvc, names
+from fauna_operator.model import Desired, Node, Observed, Pod, Pvc, names
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.objects import Object
 from fauna_operator.model.placement import Constraints, Toleration
@@ -96,14 +96,18 @@ class Placement:
             return "out of reach of its volume"
         if self.zone_of(node) in avoided:
             return "in a zone that has its share of the voters"
-        others = (other for key, other in self._used_nodes.items() if key != member_id)
-        is_taken = any(_shares(node, other, self._exclusive_labels) for other in others)
+        # The anti-affinity of a running pod also keeps others away, whatever their own one is.
+        is_taken = any(
+            _shares(node, other, (*self._exclusive_labels, *pod.exclusive_labels))
+            for pod, other in self._used_nodes
+            if pod.member_id != member_id
+        )
         return "used by another member" if is_taken else ""
 
     @cached_property
-    def _used_nodes(self) -> dict[int, Node]:
+    def _used_nodes(self) -> list[tuple[Pod, Node]]:
         pods = (pod for pod in self.observed.inventory.pods if not pod.deleting)
-        return {pod.member_id: node for pod in pods if (node := self.observed.node(pod.node))}
+        return [(pod, node) for pod in pods if (node := self.observed.node(pod.node))]
 
     @cached_property
     def _nodes(self) -> list[Node]:

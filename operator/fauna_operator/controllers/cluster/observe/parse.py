@@ -36,7 +36,7 @@ from fauna_operator.model.objects import (
     secret_data,
     waiting_state,
 )
-from fauna_operator.model.placement import Host, NodeAffinity, Toleration
+from fauna_operator.model.placement import Constraints, Host, NodeAffinity, Toleration
 from fauna_operator.model.problems import DETAIL_CHARS_MAX
 from fauna_operator.model.results.failure import Failure
 from fauna_operator.model.root_secrets import RootSecret, RootSecretState, stored_root_secrets
@@ -59,6 +59,8 @@ def pod(item: Object) -> Pod | None:
     last_exit = _last_termination(status, container)
     reason, detail = _exit_reason(last_exit.get("message", ""))
     scheduled = find_condition(status, "PodScheduled")
+    labels = metadata.get("labels", {})
+    shared_labels = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT) if key in labels}
     return Pod(
         member_id=pod_member_id,
         name=metadata["name"],
@@ -70,8 +72,8 @@ def pod(item: Object) -> Pod | None:
         ip=status.get("podIP", ""),
         incarnation=_incarnation(item),
         node=item.get("spec", {}).get("nodeName", ""),
-        role=metadata.get("labels", {}).get(names.ROLE, ""),
-        serving=metadata.get("labels", {}).get(names.SERVING, ""),
+        role=labels.get(names.ROLE, ""),
+        serving=labels.get(names.SERVING, ""),
         template_hash=annotation(item, names.TEMPLATE_HASH),
         unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
         waiting=waiting_state(item).get("reason", ""),
@@ -82,6 +84,7 @@ def pod(item: Object) -> Pod | None:
             item.get("spec", {}).get("tolerations", ()), tuple[Toleration, ...]
         ),
         avoided_zones=tuple(filter(None, annotation(item, names.AVOIDED_ZONES).split(","))),
+        exclusive_labels=tuple(Constraints.of(item).exclusive_labels(shared_labels)),
         orphaned=not metadata.get("ownerReferences"),
     )
 

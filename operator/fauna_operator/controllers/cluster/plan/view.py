@@ -219,15 +219,22 @@ class View:
 
     @cached_property
     def outdated_pods(self) -> list[Pod]:
-        """Return the pods that need an update. A working pod may stay on a template that failed."""
+        """Return the pods that need an update. A working pod may stay on a template that failed.
+
+        The pod of a removed member never returns, and on a dead node it never ends either.
+        """
         failed = self.observed.inventory.templates.failed
 
         def is_tolerated(pod: Pod) -> bool:
             works = pod.ready or (self.is_behind(pod) and not self.overdue(pod))
             return self.template_failed and works and pod.template_hash == failed
 
-        pods = self.observed.inventory.pods
+        pods = (p for p in self.observed.inventory.pods if not self._has_left(p))
         return [p for p in pods if p.template_hash != self.target_hash and not is_tolerated(p)]
+
+    def _has_left(self, pod: Pod) -> bool:
+        is_known = self.observed.configuration is not None
+        return pod.deleting and is_known and pod.member_id not in self.member_ids
 
     @cached_property
     def unfit_members(self) -> list[int]:

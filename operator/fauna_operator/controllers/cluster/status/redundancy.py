@@ -19,6 +19,7 @@ from fauna_operator.controllers.cluster.status.topology import (
 from fauna_operator.controllers.cluster.volumes import members_refusing_snapshots, space_shortage
 from fauna_operator.model import Blocked, Configuration, Desired, Observed
 from fauna_operator.model.api.cluster.status import MemberStatus
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.conditions import (
     ConditionState,
     combined,
@@ -178,8 +179,10 @@ def _unreachable(desired: Desired, observed: Observed, member_ids: list[int]) ->
         is_running = any(each in observed.responses for each in member_ids)
         return f"{message}; {PEER_POLICY_HINT}" if is_running else message
     healing = desired.spec.self_healing
-    has_timeout = healing.enabled and healing.unreachable_after
-    wait = "until spec.selfHealing.unreachableAfter has passed" if has_timeout else "indefinitely"
+    after = healing.unreachable_after if healing.enabled else ""
+    if after and observed.no_contact_s.get(pod.member_id, 0.0) > seconds(after):
+        return f"{message}; node {pod.node} is NotReady, and the member is due to be replaced"
+    wait = "until spec.selfHealing.unreachableAfter has passed" if after else "indefinitely"
     return (
         f"{message}; node {pod.node} is NotReady, and the operator waits for it {wait}. If the "
         f"node will not return, run `kubectl fauna -n {desired.namespace} member replace "

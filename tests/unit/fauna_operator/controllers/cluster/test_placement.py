@@ -104,6 +104,18 @@ def test_successor_stays_in_the_zone_of_its_predecessor(spread: str) -> None:
     assert "abc" == env.zones()
 
 
+def test_anti_affinity_of_the_running_pods_rules_their_nodes_out() -> None:
+    env = started("abc", scheduling=REQUIRED)
+
+    env.delete_node(env.node_of(env.voter_in("c")))
+    env.edit(scheduling={"nodeAntiAffinity": "Preferred"})
+    env.settle(LOSS_S)
+
+    message = env.condition("Ready")["message"]
+    assert "add a node in another zone" in message
+    assert "zoneSpread to Preferred" not in message
+
+
 @pytest.mark.parametrize("how", ["tainted", "full"])
 @pytest.mark.slow
 def test_required_spread_waits_for_a_zone_and_says_why(how: str) -> None:

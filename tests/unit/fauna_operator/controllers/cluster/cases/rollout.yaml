@@ -13,6 +13,15 @@
   voters: [1, 2, 3]
   ready_s: {2: 15.0}
   actions: [delete Pod orders-3 (update from template GOOD to HASH)]
+- name: terminating pod of a removed member does not delay the update
+  identity: {nextMemberID: 5}
+  templates: {good: GOOD}
+  pvcs: [1, 2, 3]
+  pods: [{member_id: 1, template_hash: GOOD}, 2, {member_id: 3, template_hash: GOOD}, {member_id: 4, template_hash: GOOD, deleting: true, ready: false}]
+  voters: [1, 2, 3]
+  ready_s: {2: 15.0}
+  blocked: [Retiring]
+  actions: [delete Pod orders-3 (update from template GOOD to HASH)]
 - name: read replicas are updated before voters
   spec: {replicas: 4}
   identity: {nextMemberID: 5}

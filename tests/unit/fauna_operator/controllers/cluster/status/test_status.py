@@ -545,6 +545,19 @@ def test_malformed_result_of_a_restore_is_left_out(output: str, index: int | Non
     assert index == status_for(observation).get("restored", {}).get("index")
 
 
+def test_status_stops_announcing_a_wait_that_is_over() -> None:
+    *pods, last = observed().inventory.pods
+    cut_off = msgspec.structs.replace(last, node="n3")
+    inventory = Inventory(pods=(*pods, cut_off), nodes=(Node("n3", ready=False),), ca=CA)
+    seen = msgspec.structs.replace(
+        observed(contact_ms=60_000, inventory=inventory), no_contact_s={3: 60.0}
+    )
+
+    found = status_for(seen, spec={"selfHealing": {"unreachableAfter": "30s"}})
+
+    assert "is due to be replaced" in find_condition(found, "Degraded")["message"]
+
+
 @pytest.mark.parametrize("is_node_ready", [True, False])
 @pytest.mark.parametrize(
     ("healing", "wait"), [({}, "indefinitely"), ({"unreachableAfter": "10m"}, "unreachableAfter")]
