@@ -40,12 +40,12 @@ class FieldReaders:
     def of(self, collection: Fields, path: FieldPath) -> list[str]:
         """Describe the definitions that may read `path` of a collection after the changes.
 
-        A name that another collection declares counts only if it is read from this one, or from
+        A name that is declared elsewhere counts only if it is read from this collection, or from
         an unknown value in code that decides about access.
         """
-        name = str(path[-1])
-        if name in _declared_names(collection):
+        if _declares(collection, path):
             return []
+        name = str(path[-1])
         own = {collection["name"], collection.get("alias")} - {None} if len(path) == 1 else set()
         labels = {
             each.label
@@ -86,11 +86,24 @@ class FieldReaders:
         return readers
 
 
-def _declared_names(definition: dict[str, Any]) -> set[str]:
+def _declares(collection: Fields, path: FieldPath) -> bool:
+    words = _type_words(collection).get(str(path[0]))
+    return words is not None and words.issuperset(path[1:])
+
+
+def _declared_names(definition: Fields) -> set[str]:
     """Return the names of a collection's fields, and the words in their types."""
+    fields = _type_words(definition)
+    return set(fields).union(*fields.values())
+
+
+def _type_words(definition: Fields) -> dict[str, set[str]]:
+    """Return the words in the type of each defined or computed field."""
     fields = (definition.get("fields") or {}) | (definition.get("computed_fields") or {})
-    types = " ".join(field.get("signature") or "" for field in fields.values())
-    return {*fields, *re.findall(r"\w+", types)}
+    return {
+        name: set(re.findall(r"\w+", field.get("signature") or ""))
+        for name, field in fields.items()
+    }
 
 
 def _lambdas(definition: Fields) -> list[tuple[str, str | None]]:

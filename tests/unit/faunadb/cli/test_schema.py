@@ -164,6 +164,27 @@ def test_rename_that_leaves_code_behind_needs_consent(
         )
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "old", "new"),
+    [
+        ("a: Int?; s: 'a' | 'b'", "b: Int?; s: 'a' | 'b'", ".a", ".b"),
+        ("a: Int?; s: { a: Int? }", "b: Int?; s: { a: Int? }", ".a", ".b"),
+        ("a: Int?; s: { b: Int? }", "s: { a: Int?, b: Int? }", ".a", ".s.a"),
+        ("s: { a: Int?, b: Int? }", "a: Int?; s: { b: Int? }", ".s.a", ".a"),
+    ],
+)
+def test_rename_needs_consent_although_the_name_remains_elsewhere_in_the_collection(
+    server: Server, *, before: str, after: str, old: str, new: str
+) -> None:
+    others = f"function open(n) {{ n{old} != 1 }}\n{ROLE % 'open(n)'}"
+    server.push(f"collection Note {{ {before} }}\n{others}")
+    moved = f"collection Note {{ {after}; migrations {{ move {old} -> {new} }} }}"
+
+    output = server.push(f"{moved}\n{others}", status=1)
+
+    assert f"take field `{old}` from collection `Note`, which function `open` may" in output
+
+
 SWAP = "move .a -> .t; move .b -> .a; move .t -> .b"
 
 
