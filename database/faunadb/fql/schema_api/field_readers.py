@@ -58,8 +58,7 @@ class FieldReaders:
 
     @cached_property
     def _definitions(self) -> Definitions:
-        after = {change.key: change.after for change in self._changes}
-        found = {key: after.get(key, live) for key, live in live_definitions(self._rt).items()}
+        found = live_definitions(self._rt) | {each.key: each.after for each in self._changes}
         return {key: fields for key, fields in found.items() if fields is not None}
 
     @cached_property

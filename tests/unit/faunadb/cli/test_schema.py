@@ -185,6 +185,15 @@ def test_rename_needs_consent_although_the_name_remains_elsewhere_in_the_collect
     assert f"take field `{old}` from collection `Note`, which function `open` may" in output
 
 
+def test_rename_needs_consent_if_a_new_function_reads_the_old_name(server: Server) -> None:
+    before, after = RENAMES[0]
+    server.push(f"collection Note {{ {before} }}\n{ROLE % 'n.blocked != true'}")
+
+    output = server.push(f"collection Note {{ {after} }}\n{OPEN}\n{ROLE % 'open(n)'}", status=1)
+
+    assert "which function `open` may still read as null" in output
+
+
 SWAP = "move .a -> .t; move .b -> .a; move .t -> .b"
 
 
