@@ -154,6 +154,8 @@ SCORED_SETS = [
     ("Post.all().order(p => weigh(p.votes)).take(7).map(.votes)", True),
     ("Post.all().map(.votes).order(weigh).pageSize(3)", True),
     ("let by = { key: p => p.score }; Post.all().order(p => by.key(p)).map(.votes)", True),
+    ("let key = 'score'; Post.all().order(p => p[key]).map(.votes)", True),
+    ("let by = { keys: ['score'] }; Post.all().order(p => p[by.keys[0]]).map(.votes)", True),
     ("Post.all().map(.score).distinct()", True),
     ("Post.all().concat(Post.all().order(.score)).map(.votes)", True),
     ("[1, 2].toSet().flatMap(_ => Post.all().order(.score)).map(.votes)", True),
