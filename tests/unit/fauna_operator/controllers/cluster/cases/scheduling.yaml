@@ -44,6 +44,17 @@
   learners: [4, 5]
   behind: [4, 5]
   blocked: [Unschedulable, WaitingForMember]
+- name: new member does not wait for a pod that terminates on a dead node
+  spec: {replaceMembers: [2]}
+  identity: {nextMemberID: 5}
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, {member_id: 2, deleting: true, ready: false, node: "1"}, 3]
+  nodes: [true, false, true]
+  voters: [1, 2, 3]
+  learners: [4]
+  unreachable: [2, 4]
+  match: {4: 0}
+  actions: [create Pod orders-4]
 - name: new member gets a pod once the restarted one is scheduled
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
