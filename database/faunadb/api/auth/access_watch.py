@@ -51,6 +51,7 @@ class AccessWatch:
     def close(self) -> None:
         self._watches.unwatch(self)
         del self._watches.clients[self]
+        self._abort = lambda: None  # A cycle would keep the stream and its connection in memory.
 
     def on_written(self, ts: int) -> None:  # noqa: ARG002 - any write makes a check due
         self.is_written = True
