@@ -48,7 +48,8 @@ def test_two_archivers_backups_and_replayers_reproduce_the_source(tmp_path: Path
         assert 200 == source.leader().query('Collection.create({name: "Mark"})').status
         with load(source, 2, is_paced=True) as running:
             with ThreadPoolExecutor(2) as pool:
-                assert 1 == len(set(pool.map(create_backup, [source] * 2, [store] * 2)))
+                options = ["--allow-existing"] * 2
+                assert 1 == len(set(pool.map(create_backup, [source] * 2, [store] * 2, options)))
             standby = stack.enter_context(seeded_standby(store, 1))
             replayers = [stack.enter_context(running_replayer(standby, store)) for _ in range(2)]
             wait_for_replay(standby, first_ts := write_mark(source, "first"))

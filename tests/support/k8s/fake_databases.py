@@ -3,6 +3,7 @@
 import copy
 from base64 import b64decode, b64encode
 from collections import defaultdict
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -111,6 +112,9 @@ class Namespaces:
 
     async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         return await self._store("list", kind, namespace).find(kind, namespace, labels)
+
+    def scan(self, kind: str, namespace: str) -> AsyncIterator[Manifest]:
+        return self._store("list", kind, namespace).scan(kind, namespace)
 
     async def create(self, manifest: Manifest) -> Manifest:
         return await self._store_of(manifest).create(manifest)
