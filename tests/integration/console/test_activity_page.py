@@ -12,7 +12,7 @@ from support.process.cluster import TIMEOUT_S
 from support.process.markers import needs_browser
 
 pytestmark = [pytest.mark.process, needs_browser]
-ENDLESS = "T.all().map(t => T.where(u => T.where(.n < u.n - t.n).count() > 1).count()).toArray()"
+ENDLESS = "T.all().map(t => T.where(u => T.where(.n < u.n - t.n).count() > t.n).count()).toArray()"
 
 
 def test_query_of_a_scoped_secret_is_shown_and_stopped(anonymous: Tab, database: Database) -> None:
