@@ -7,8 +7,8 @@
 # dependencies are wheels pinned by hash. They are a separate layer, so a code change rebuilds in
 # seconds. WORKSHOP_IMAGE is the build image and BASE_IMAGE is the runtime image. They must have
 # the same Python at the same path. The runtime image needs no shell.
-ARG WORKSHOP_IMAGE=docker.io/library/python:3.14-slim-trixie
-ARG BASE_IMAGE=docker.io/library/python:3.14-slim-trixie
+ARG WORKSHOP_IMAGE=docker.io/library/python:3.15-slim-trixie
+ARG BASE_IMAGE=docker.io/library/python:3.15-slim-trixie
 
 FROM ${WORKSHOP_IMAGE} AS workshop
 # Settings for a private package index. They are not stored in the final images.
@@ -54,7 +54,7 @@ ENV PATH=/opt/fauna/bin:/opt/code/bin:/usr/local/bin:/usr/bin:/bin \
     PYTHONUNBUFFERED=1 \
     PYTHONDONTWRITEBYTECODE=1
 # Docker's Python images have no bytecode for the standard library, so each start would compile it.
-RUN ["python3", "-c", "import compileall as c, os; os.path.exists(c.__cached__) or c.compile_dir(os.path.dirname(c.__file__), quiet=2)"]
+RUN ["python3", "-c", "import compileall as c, os; os.path.exists(c.__spec__.cached) or c.compile_dir(os.path.dirname(c.__file__), quiet=2)"]
 USER 65532:65532
 WORKDIR /
 

@@ -1,20 +1,19 @@
 # Commands for developers and CI. `make` without arguments lists them.
 SHELL := /bin/bash
-# Prints the first of the given interpreters for which all dependencies have wheels.
-suitable = $(shell for each in $(1); do "$$each" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && echo "$$each" && break; done)
+# Prints the first of the given interpreters that is Python 3.15.
+suitable = $(shell for each in $(1); do "$$each" -c 'import sys; sys.exit(sys.version_info[:2] != (3, 15))' 2>/dev/null && echo "$$each" && break; done)
 # The folder into which `make python` installs a Python.
 OWN_PYTHON := $(or $(FAUNA_TOOLS),$(HOME)/.cache/fauna-tools)/own-python
-PYTHONS := $(or $(PYTHON),/usr/bin/python3 python3 python3.11 python3.12 python3.13 python3.14 python $(wildcard $(OWN_PYTHON)/cpython-*/bin/python3))
+PYTHONS := $(or $(PYTHON),python3 python3.15 python $(wildcard $(OWN_PYTHON)/cpython-*/bin/python3))
 override PYTHON := $(call suitable,$(PYTHONS))
 ifeq ($(PYTHON),)
 ifneq ($(MAKECMDGOALS),python)
-$(error Python 3.11 to 3.14 is required (tried $(PYTHONS)). Run `make python` to install one for this project, or pass PYTHON=/path/to/python3)
+$(error Python 3.15 is required (tried $(PYTHONS)). Run `make python` to install one for this project, or pass PYTHON=/path/to/python3)
 endif
 endif
 VENV := .venv
 BIN := $(VENV)/bin
 USABLE_VENV := $(and $(wildcard $(BIN)/pip),$(call suitable,$(BIN)/python))
-HAS_ENSUREPIP := $(PYTHON) -m ensurepip --version >/dev/null 2>&1
 UV_INSTALL := $(BIN)/python -m devcluster.run_uv install --quiet
 CONSOLE := database/faunadb/api/console_files/index.html
 SEEDS ?= 40
@@ -24,7 +23,7 @@ NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/clients/python:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help images venv venv-support requirements \
+.PHONY: help images venv requirements \
 	demo run down test-fast test python \
 	dev check test-full stages docs references costs lock tools \
 	sim mutation coverage fuzz fuzz-guided soak endurance bench \
@@ -45,16 +44,16 @@ run: requirements venv ## start a local Kubernetes cluster with the operator, a 
 down: ## remove the local Kubernetes cluster
 	@$(PYTHON) -m devcluster down
 
-test-fast: venv-support ## lint, types and the quick unit tests; needs only Python and Git
+test-fast: ## lint, types and the quick unit tests; needs only Python and Git
 	@$(PYTHON) tools/run_tests.py test-fast
 
-test: venv-support ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
+test: ## what CI runs: test-fast, real members, and the main scenarios on Kubernetes
 	@$(PYTHON) tools/run_tests.py test
 
-python: ## install Python 3.14 into the tool cache, if yours is too new or too old
+python: ## install Python 3.15 into the tool cache, if yours is too new or too old
 	@python3 -m venv --clear $(OWN_PYTHON)/installer
 	@$(OWN_PYTHON)/installer/bin/pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r requirements/uv.txt
-	@UV_SYSTEM_CERTS=1 $(OWN_PYTHON)/installer/bin/uv python install --no-bin --install-dir $(OWN_PYTHON) 3.14
+	@UV_SYSTEM_CERTS=1 $(OWN_PYTHON)/installer/bin/uv python install --no-bin --install-dir $(OWN_PYTHON) 3.15
 
 ##@ Develop
 
@@ -63,7 +62,7 @@ dev: $(VENV)/.installed $(CONSOLE) ## create the virtual environment and build t
 check: dev ## formatting, lint, types and import contracts
 	@$(PYTHON) tools/run_tests.py check
 
-test-full: venv-support ## every test that is not extended; AREAS="operator query" selects
+test-full: ## every test that is not extended; AREAS="operator query" selects
 	@$(PYTHON) tools/run_tests.py test-full $(AREAS)
 
 stages: dev ## run single stages of the tests, such as NAMES="unit process"
@@ -121,7 +120,7 @@ bench: dev tools ## run the benchmark NAME=compare of bench/, with the options i
 corpus: dev ## write this version's compatibility corpus; PARTS="encodings kubernetes" selects
 	@$(BIN)/python -m corpus $(PARTS)
 
-qualify: venv-support ## the whole test of a release, which resumes; STEPS=soak selects, AGAIN=1 repeats
+qualify: ## the whole test of a release, which resumes; STEPS=soak selects, AGAIN=1 repeats
 	@$(PYTHON) tools/run_tests.py qualify $(STEPS)
 
 release: ## build every file of a release into dist/release; REGISTRY and ARCHITECTURES are optional
@@ -139,16 +138,8 @@ images: venv
 $(CONSOLE): $(shell find console/src clients/typescript/src) console/bundle.js console/package-lock.json | $(VENV)/.installed
 	@$(BIN)/python console/hatch_build.py build
 
-# Debian and Ubuntu package a part of Python separately. Only root can install it here.
-venv-support:
+venv:
 ifeq ($(USABLE_VENV),)
-	@$(HAS_ENSUREPIP) || { [ $$EUID = 0 ] && command -v apt-get >/dev/null; } \
-		|| { echo '$(PYTHON) cannot create a virtual environment. Run `sudo apt-get install python3-venv`, or set PYTHON to another Python.' >&2; exit 1; }
-endif
-
-venv: venv-support
-ifeq ($(USABLE_VENV),)
-	@$(HAS_ENSUREPIP) || { apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip; }
 	@echo "dev: creating $(VENV) with $(PYTHON)"
 	@$(PYTHON) -m venv --clear $(VENV)
 endif

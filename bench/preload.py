@@ -45,7 +45,7 @@ BATCH_BYTES = 8 << 20  # of the texts in one LMDB transaction
 SKIPPED_ENTRIES = 1000  # more than the log of any member has beyond the preloaded state
 
 
-def preload(members: "Cluster", numbers: range, text: Callable[[int], str]) -> None:
+def preload(members: Cluster, numbers: range, text: Callable[[int], str]) -> None:
     """Stop all members, add the documents with the given numbers, and restart the members."""
     for member in members.members:
         member.signal(signal.SIGTERM)

@@ -194,7 +194,7 @@ class SimulatedKubernetes:
             async with asyncio.timeout(float(request.query["timeoutSeconds"])):
                 while True:
                     await response.write(await queue.get())
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             return response
         finally:
             self._watches[kind].remove(queue)

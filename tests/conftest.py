@@ -8,7 +8,6 @@ examples in every run, so that a failure in CI can be reproduced. At the large e
 import gc
 import platform
 import signal
-import ssl
 import sys
 import tracemalloc
 from collections import defaultdict
@@ -68,25 +67,6 @@ def pytest_collection_finish() -> None:
     They are millions of objects, which every full collection during a test would otherwise visit.
     """
     gc.freeze()
-
-
-class _ClosingSocket(ssl.SSLSocket):
-    """A socket that is closed if its peer has reset it before the TLS handshake.
-
-    Debian's Python 3.11.2 leaves that to the finalizer. Its ResourceWarning would occasionally fail
-    any test that kills a member while a client connects.
-    """
-
-    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
-        try:
-            return super().recv(buflen, flags)
-        except ConnectionError:
-            if "_connected" not in vars(self):  # The caller is the constructor.
-                self.close()
-            raise
-
-
-ssl.SSLContext.sslsocket_class = _ClosingSocket
 
 
 def _keep_coverage_out_of_measurements(tool: Any) -> None:

@@ -57,7 +57,7 @@ def _git(root: Path, *arguments: str) -> str | None:
     command = ("git", "--no-optional-locks", *arguments)
     try:
         return subprocess.check_output(command, cwd=root, text=True, stderr=subprocess.DEVNULL)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 

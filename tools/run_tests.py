@@ -85,7 +85,7 @@ class Selection:
         ignored = (f"--ignore={path}" for path in self.ignored)
         return ("-m", " and ".join(terms), *ignored, *self.paths)
 
-    def within(self, paths: Sequence[str]) -> "Selection":
+    def within(self, paths: Sequence[str]) -> Selection:
         """Return the part of this selection that is under one of `paths`, which may be empty."""
         shared = [
             inner

@@ -117,7 +117,7 @@ def _show_output(unshown: dict[str, BufferedReader], ended: Container[str]) -> N
         del unshown[name]
 
 
-def _run_stage(stage: Stage, log: Path, strict: bool) -> Generator[Outcome | None, None, None]:
+def _run_stage(stage: Stage, log: Path, strict: bool) -> Generator[Outcome | None]:
     """Yield None while the stage runs, and then its outcome."""
     began, report, results = time.monotonic(), log.with_suffix(".xml"), []
     report.unlink(missing_ok=True)

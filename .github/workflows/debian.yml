@@ -47,13 +47,14 @@ jobs:
         run: |
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends \
-            ca-certificates git make procps python3 python3-pip python3-venv zstd
+            ca-certificates git make procps python3 python3-venv zstd
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # The upgrade test builds the commit of the last release.
           persist-credentials: false
       - name: Let root use the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make python
       - uses: ./.github/actions/tools
         with:
           cache-name: debian-12-${{ inputs.name }}

@@ -15,9 +15,6 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-env:
-  PYTHON: python # the interpreter from setup-python, instead of the Makefile's default
-
 jobs:
   kind:
     runs-on: ubuntu-24.04
@@ -30,7 +27,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14" # the version in the product images
+          python-version: "3.15"
           cache: pip
           cache-dependency-path: requirements/dev.txt
       - uses: ./.github/actions/tools
@@ -41,7 +38,7 @@ jobs:
         run: |
           sudo apt-get update -qq
           sudo apt-get install -y -qq --no-install-recommends \
-            ca-certificates curl gcc libc6-dev openssl procps python3-dev python3-pip python3-venv
+            ca-certificates curl gcc libc6-dev openssl procps
       - name: Raise the inotify limits for seven kind nodes
         run: sudo sysctl fs.inotify.max_user_instances=1024 fs.inotify.max_user_watches=1048576
       - run: make tools stages NAMES="e2e e2e-alone"

@@ -13,9 +13,6 @@ permissions:
 concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
 
-env:
-  PYTHON: python # the interpreter from setup-python, instead of the Makefile's default
-
 jobs:
   build:
     runs-on: ubuntu-24.04
@@ -26,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: make docs
       - uses: actions/upload-pages-artifact@v4
         with:

@@ -27,15 +27,13 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    env:
-      PYTHON: python # the interpreter from setup-python, instead of the Makefile's default
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14" # the version in the product images
+          python-version: "3.15"
       - name: Check the registry and the version
         run: |
           if [ -z "$REGISTRY" ]; then

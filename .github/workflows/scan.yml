@@ -20,9 +20,6 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
-env:
-  PYTHON: python # the interpreter from setup-python, instead of the Makefile's default
-
 jobs:
   python:
     runs-on: ubuntu-24.04
@@ -37,7 +34,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14" # the version in the product images
+          python-version: "3.15"
       - run: python -m pip install 'pip-audit==2.*'
       - run: pip-audit --disable-pip --require-hashes -r requirements/${{ matrix.requirements }}.txt
 
@@ -60,7 +57,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14" # the version in the product images
+          python-version: "3.15"
       - uses: ./.github/actions/tools
         with:
           cache-name: scan

@@ -14,24 +14,17 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-env:
-  PYTHON: python # the interpreter from setup-python, instead of the Makefile's default
-
 jobs:
   test-fast:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"] # the supported range; the images have the last
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
           cache: pip
           cache-dependency-path: requirements/dev.txt
       - uses: ./.github/actions/tools
@@ -43,7 +36,7 @@ jobs:
         if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: test-fast-${{ matrix.python }}-attempt-${{ github.run_attempt }}
+          name: test-fast-attempt-${{ github.run_attempt }}
           path: |
             .run/failures
             .run/logs
@@ -60,7 +53,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - run: pip install -c constraints.txt .
       - run: bash "$GITHUB_WORKSPACE/tests/integration/clients/first_hour.sh" 127.0.0.1 8443
         working-directory: ${{ runner.temp }}

@@ -130,7 +130,7 @@ class Meter:
         row["leader_cpu_us"] = each_us[0]
 
 
-def exchange_line(loadgen: "subprocess.Popen[str]", line: str) -> str:
+def exchange_line(loadgen: subprocess.Popen[str], line: str) -> str:
     assert loadgen.stdout is not None
     assert loadgen.stderr is not None
     print(line, file=loadgen.stdin, flush=True)

@@ -34,7 +34,7 @@ class MongoDB(System):
     A `majority` read can be stale after a failover. A `linearizable` read cannot.
     """
 
-    def __init__(self, shell: "subprocess.Popen[str]", pids: Mapping[MemberAddress, int]) -> None:
+    def __init__(self, shell: subprocess.Popen[str], pids: Mapping[MemberAddress, int]) -> None:
         self._shell, self.pids, self.read_concern = shell, list(pids.values()), "linearizable"
         self.primary = _host(next(iter(pids)))
         members = [

@@ -17,7 +17,7 @@ def _go_program(name: str, version: str) -> Recipe:
 
 
 LOADGEN = _go_program("loadgen", "1")
-ETCD = _go_program("etcd", "3.6.5")
+ETCD = _go_program("etcd", "3.7.5")
 POSTGRES = Recipe(
     "postgresql", "18.6", ("postgresql=18.6", "pgvector=0.8.1"), result="env/bin/postgres"
 )

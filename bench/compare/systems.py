@@ -304,7 +304,7 @@ log_min_messages = panic
 """
 
 
-def run_in_shell(shell: "subprocess.Popen[str]", text: str, echo: str) -> str:
+def run_in_shell(shell: subprocess.Popen[str], text: str, echo: str) -> str:
     """Return the output of statements in an SQL shell, whose command `echo` prints a word."""
     assert shell.stdin is not None
     assert shell.stdout is not None
@@ -319,7 +319,7 @@ def run_in_shell(shell: "subprocess.Popen[str]", text: str, echo: str) -> str:
 class Postgres(System):
     """A primary with its standbys. Only the primary serves queries, as only it is linearizable."""
 
-    def __init__(self, url: str, psql: "subprocess.Popen[str]", pids: Sequence[int]) -> None:
+    def __init__(self, url: str, psql: subprocess.Popen[str], pids: Sequence[int]) -> None:
         self.url, self._psql, self.pids = url, psql, pids
 
     def sql(self, text: str) -> str:

@@ -17,21 +17,16 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, Generic, TypeVar, TypeVarTuple
+from typing import Any
 from weakref import WeakSet
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
-Arguments = TypeVarTuple("Arguments")
 
 CACHE_BYTES_DEFAULT = 32 * 1024 * 1024
 ENTRY_BYTES = 400  # the cache's own bookkeeping for one entry
 SPARED_MAX = 32  # an eviction spares one entry for each 32 in the cache, but at most 32
 KEPT_ENTRIES = 2  # that the sum never evicts; a query needs its schema and that of the root
 _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
-# A syntax node, its closures, and its description for the planner. From Python 3.14 on, each
-# closure has a second function for its annotations.
-_BYTES_PER_TOKEN = 1060 if sys.version_info < (3, 14) else 1460
+# A syntax node, its closures, and its description for the planner.
+_BYTES_PER_TOKEN = 1460
 _WORD_CHARS = (string.ascii_letters + string.digits + "_").encode()
 
 
@@ -61,7 +56,7 @@ class CacheTotal:
 CACHES = CacheTotal()
 
 
-class SizedCache(Generic[K, V]):
+class SizedCache[K: Hashable, V]:
     """A cache that evicts entries that were not used recently, beyond `bytes_max` or `entries_max`.
 
     If slightly more keys than fit are used in turn, the least recently used entry is always the
@@ -145,7 +140,7 @@ class SizedCache(Generic[K, V]):
             self.size_bytes -= entries.popitem(last=False)[1][1]
 
 
-class LookupTable(dict[K, V]):
+class LookupTable[K: Hashable, V](dict[K, V]):
     """The results of `function`, for paths on which a lookup in a `SizedCache` is too slow.
 
     `table[key]` calls the function if necessary. Exceptions are not cached. The table is emptied
@@ -185,7 +180,7 @@ class LookupCounts:
 MEMO: SizedCache[Hashable, Any] = SizedCache(CACHE_BYTES_DEFAULT)
 
 
-def memoized(
+def memoized[V, *Arguments](
     size_of: Callable[..., int],
 ) -> Callable[[Callable[[*Arguments], V]], Callable[[*Arguments], V]]:
     """Cache the results of a pure function in `MEMO`, except None and exceptions.

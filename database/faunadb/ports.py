@@ -79,12 +79,12 @@ class WriteCost(msgspec.Struct, frozen=True, gc=False):
     pairs: int = 0
     key_bytes: int = 0
 
-    def __add__(self, other: "WriteCost") -> "WriteCost":
+    def __add__(self, other: WriteCost) -> WriteCost:
         return WriteCost(
             self.stored + other.stored, self.pairs + other.pairs, self.key_bytes + other.key_bytes
         )
 
-    def __sub__(self, other: "WriteCost") -> "WriteCost":
+    def __sub__(self, other: WriteCost) -> WriteCost:
         return WriteCost(
             self.stored - other.stored, self.pairs - other.pairs, self.key_bytes - other.key_bytes
         )

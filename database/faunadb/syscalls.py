@@ -226,7 +226,7 @@ def trim_heap() -> None:
 def _set_limit(kind: int, soft: int, hard: int) -> bool:
     try:
         resource.setrlimit(kind, (soft, hard))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

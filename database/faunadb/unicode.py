@@ -1,4 +1,4 @@
-"""The Unicode version of string functions and text indexes, which is 14.0 on every Python.
+"""The Unicode version of string functions and text indexes, which is 14.0 whatever Python's is.
 
 An index can store the result of `toLowerCase` or `casefold`, and a write computes that result again
 to delete the entry. All members and all releases must therefore agree on it. Unicode keeps the case
@@ -8,19 +8,19 @@ later versions as unassigned, and to undo the few corrections of other propertie
 
 import re
 import sys
-import unicodedata
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from itertools import accumulate, groupby
+from operator import add
 
-VERSION = "14.0.0"  # that of Python 3.11
-_IS_NATIVE = unicodedata.unidata_version == VERSION
+VERSION = "14.0.0"
 _NEVER_ASSIGNED = "\uffff"
 _LETTERS_END = 0x40000  # The planes from here on have no letters or digits.
-_AHOM_RA, _AHOM_LA = "\U0001171e", "\U0001171d"  # Only the second is still a nonspacing mark.
-# The characters that Unicode 15.0 to 16.0 corrected, each with one that has its former properties.
-_CORRECTED = {_AHOM_RA: _AHOM_LA} | dict.fromkeys("\u10fc\ua7f2\ua7f3\ua7f4\uab69", "\u02b9")
+# The characters that Unicode 15.0 to 17.0 corrected, each with one that has its former properties.
+# No mapping changes or produces the stand-ins of the first two, whose category has changed.
+_RECLASSIFIED = {"\U0001171e": "\U0001171d", "\u0295": "\u0296"}
+_CORRECTED = _RECLASSIFIED | dict.fromkeys("\u10fc\ua7f2\ua7f3\ua7f4\uab69", "\u02b9")
 # The lengths of the runs of code points from U+0000 on, which are assigned and unassigned in turn.
 _RUNS = """
 888 2 6 4 7 1 1 1 20 1 397 1 38 2 50 2 3 1 55 8 27 4 6 11 270 1 60 2 101 14 59 2 49 2 15 1 28 2 1 1
@@ -77,7 +77,7 @@ def masked(text: str) -> str:
     >>> masked("7").isdecimal(), masked("\\U00011f57").isdecimal()
     (True, False)
     """
-    if _IS_NATIVE or text.isascii():
+    if text.isascii():
         return text
     changes = {ord(char): other for char in set(text) if (other := _stand_in(char)) != char}
     return text.translate(changes) if changes else text
@@ -121,19 +121,19 @@ def later_cased_characters() -> str:
 
 
 def _later_letters() -> Iterator[str]:
-    if not _IS_NATIVE:
-        for start, end in zip(_RUN_ENDS[::2], _RUN_ENDS[1::2], strict=False):
-            yield from filter(str.isalnum, map(chr, range(start, min(end, _LETTERS_END))))
+    for start, end in zip(_RUN_ENDS[::2], _RUN_ENDS[1::2], strict=False):
+        yield from filter(str.isalnum, map(chr, range(start, min(end, _LETTERS_END))))
 
 
 def pinned(mapping: Callable[[str], str], text: str) -> str:
     """Apply a case mapping or a normalization to `text`, with the result that `VERSION` defines."""
-    if _IS_NATIVE or text.isascii():
+    if text.isascii():
         return mapping(text)
-    if _AHOM_RA in text:  # No mapping changes it, but it decides whether a sigma ends its word.
-        marks = re.finditer(f"[{_AHOM_RA}{_AHOM_LA}]", text)
-        mapped = pinned(mapping, text.replace(_AHOM_RA, _AHOM_LA))
-        return re.sub(_AHOM_LA, lambda _: next(marks)[0], mapped)
+    for char, stand_in in _RECLASSIFIED.items():
+        if char in text:  # No mapping changes it, but it decides whether a sigma ends its word.
+            first, *pieces = pinned(mapping, text.replace(char, stand_in)).split(stand_in)
+            originals = re.findall(f"[{char}{stand_in}]", text)
+            return first + "".join(map(add, originals, pieces))
     # An old letter can also gain a new counterpart in the other case.
     kept = {char for char in set(text) if any(map(is_unassigned, char + mapping(char)))}
     if not kept:

@@ -116,7 +116,7 @@ class _NameChange(msgspec.Struct, frozen=True):
 class SimFile:
     """An open file of a `SimDisk`."""
 
-    def __init__(self, disk: "SimDisk", inode: _Inode, path: str) -> None:
+    def __init__(self, disk: SimDisk, inode: _Inode, path: str) -> None:
         self._disk, self._inode, self._path = disk, inode, path
 
     def pread(self, length: int, offset: int) -> bytes:
@@ -397,7 +397,7 @@ class _Pairs(msgspec.Struct):
         if self.values.pop(key, None) is not None:
             del self.keys[bisect_left(self.keys, key)]
 
-    def copy(self) -> "_Pairs":
+    def copy(self) -> _Pairs:
         return _Pairs(self.values.copy(), self.keys.copy())
 
 
@@ -436,7 +436,7 @@ class SimState:
 class SimPin:
     """A reader that keeps the current version of `state` intact."""
 
-    def __init__(self, engine: "SimEngine", state: SimState) -> None:
+    def __init__(self, engine: SimEngine, state: SimState) -> None:
         self._engine, self._state, self._version = engine, state, state.version
         self._pairs = state.intact[state.version] = engine.begin_read()
         state.pins.append(state.version)
@@ -455,7 +455,7 @@ class SimReader:
 
     moves = 0
 
-    def __init__(self, engine: "SimEngine") -> None:
+    def __init__(self, engine: SimEngine) -> None:
         self._engine = engine
 
     def __enter__(self) -> Self:

@@ -170,7 +170,7 @@ class ObservedState(AppliedState):
 class Process:
     """One process lifetime of a member: all the state that a crash destroys."""
 
-    def __init__(self, host: "Host", directory: DataDirectory) -> None:
+    def __init__(self, host: Host, directory: DataDirectory) -> None:
         scheduler, member_id = host.scheduler, host.id
         self.directory = directory
         self._host = host
@@ -590,7 +590,7 @@ class Host:
         self.generation += 1
         self._gate = self._make_gate(self.generation)
 
-    def _notify_of_exit(self, other: "Host") -> None:
+    def _notify_of_exit(self, other: Host) -> None:
         def notify() -> None:
             if not self.is_up and self.network.reaches(other.id, self.id) is False:
                 other.act(lambda: other.member.peer_lost(self.id))

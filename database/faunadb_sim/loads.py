@@ -115,7 +115,7 @@ class Loads:
         steps = load_steps(plan, pairs_for, lambda _: None, PAIRS_MAX)
         self._send(steps, next(steps))
 
-    def _send(self, steps: Generator[Step, Load, None], step: Step) -> None:
+    def _send(self, steps: Generator[Step, Load], step: Step) -> None:
         """Send a step until it gets a response. Earlier attempts may still be in flight."""
         self._attempt += 1
         attempt = self._attempt
@@ -141,9 +141,7 @@ class Loads:
                 write = Call(step_query(step), deadline_s=deadline_s, on_done=on_done)
                 host.do(partial(_write_after_sweeping, host.member.leadership, write))
 
-    def _continue(
-        self, steps: Generator[Step, Load, None], step: Step, response: LoadResponse
-    ) -> None:
+    def _continue(self, steps: Generator[Step, Load], step: Step, response: LoadResponse) -> None:
         load = response.load
         if isinstance(step, Abandon) or response.reason == "load_ended":  # The time may leap.
             self._scheduler.coverage["load abandoned"] += 1

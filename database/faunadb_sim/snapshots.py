@@ -54,7 +54,7 @@ class Target(Protocol):
     def generation(self) -> int: ...
 
     @property
-    def snapshots(self) -> "SimSnapshots": ...
+    def snapshots(self) -> SimSnapshots: ...
 
     @property
     def member(self) -> Member: ...
@@ -236,7 +236,7 @@ class SimSnapshots:
         link = _Link(self._own, self.directory.identity.nonce, offer, target)
         self._advance(link, request, done)
 
-    def _advance(self, link: "_Link", request: SendSnapshot, done: Callable[[bool], None]) -> None:
+    def _advance(self, link: _Link, request: SendSnapshot, done: Callable[[bool], None]) -> None:
         """Schedule the next step of both sides, or end a finished or interrupted transfer."""
         if link.succeeded is None and (link.is_stale or not self._connected(request.to)):
             link.succeeded = False
@@ -253,7 +253,7 @@ class SimSnapshots:
         delay_us = self._scheduler.uniform_us(US_PER_MS, 20 * US_PER_MS)
         self._later(delay_us, "snapshot next", partial(self._advance, link, request, done))
 
-    def _send_block(self, link: "_Link", request: SendSnapshot) -> None:
+    def _send_block(self, link: _Link, request: SendSnapshot) -> None:
         """Send the block that was read in the previous step, and read the next one."""
         if link.acceptance is None or link.succeeded is not None:
             return

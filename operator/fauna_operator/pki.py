@@ -147,7 +147,7 @@ def authorities(ca_secret: Mapping[str, bytes], resource_version: str = "") -> A
             published_at=float(ca_secret.get("published-at", 0)),
             resource_version=resource_version,
         )
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 
@@ -208,7 +208,7 @@ def stored_certificate(secret: Mapping[str, bytes]) -> Certificate | None:
     """Parse the data of a certificate's Secret. Returns None if it is incomplete or unreadable."""
     try:
         return inspect(secret["tls.crt"], secret["ca.crt"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 
@@ -223,7 +223,7 @@ def key_pair_error(pair: KeyPair, now: float) -> str:
         if _has_costly_key(certificate.tbs_certificate_bytes):
             return "contains a certificate for a DSA or Diffie-Hellman key; use RSA, ECDSA or EdDSA"
         public_key = certificate.public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return "does not contain a PEM-encoded certificate and an RSA, ECDSA or EdDSA key"
     if public_key != key.public_key():
         return "contains a key that does not match its certificate"
@@ -238,7 +238,7 @@ def covers(pem: bytes, host: str) -> bool:
     try:
         extensions = x509.load_pem_x509_certificate(pem).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+    except ValueError, x509.ExtensionNotFound, x509.DuplicateExtension:
         return False
     accepted = (host, f"*.{host.partition('.')[2]}")
     return any(name.lower() in accepted for name in names.get_values_for_type(x509.DNSName))

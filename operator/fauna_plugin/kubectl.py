@@ -47,7 +47,7 @@ class Kubectl:
         self._base_command = [program, *(["--context", context] if context else [])]
         self._namespace_args = ["--namespace", namespace] if namespace else []
 
-    def with_options(self, **overrides: str) -> "Kubectl":
+    def with_options(self, **overrides: str) -> Kubectl:
         """Return a copy with a different `program`, `namespace` or `context`."""
         own = {"program": self._program, "namespace": self._namespace, "context": self._context}
         return Kubectl(**(own | overrides))

@@ -69,7 +69,7 @@ class Replay(Site):
     reads: int = 0  # of the members' status
 
     @classmethod
-    def of(cls, moment: Moment) -> "Replay":
+    def of(cls, moment: Moment) -> Replay:
         objects = json.loads(json.dumps(moment["objects"]))
         return cls(
             objects={(each["kind"], each["metadata"]["name"]): each for each in objects},

@@ -29,7 +29,6 @@ from devcluster.release import CHECKSUMS, NATIVE_ARCHITECTURE, VERSION, file_nam
 from devcluster.tool_versions import HELM, KUBERNETES
 from devcluster.tools import ensure
 from released_versions import released_versions
-from support.clients.typescript import NODE, NPM
 from support.e2e.markers import local_provider_only
 from support.git import commit_everything
 from support.k8s.apiserver import free_ports, process
@@ -114,12 +113,11 @@ def workstation(files: Path, tmp_path_factory: pytest.TempPathFactory) -> Workst
     install_missing(PACKAGES)
     ensure(KUBERNETES)
     home = tmp_path_factory.mktemp("home")
-    programs = {"node": NODE, "npm": NPM[1], "helm": ensure(HELM)}
+    programs = {"node": shutil.which("node"), "npm": shutil.which("npm"), "helm": ensure(HELM)}
     (home / "bin").mkdir()
     (home / "bin/kubectl").symlink_to(KUBERNETES.folder / "kubectl")
     for name, path in programs.items():
-        interpreter = NODE if name == "npm" else ""
-        (home / "bin" / name).write_text(f'#!/bin/sh\nexec {interpreter} {path} "$@"\n')
+        (home / "bin" / name).write_text(f'#!/bin/sh\nexec {path} "$@"\n')
         (home / "bin" / name).chmod(0o755)
     prepared = Workstation(files, home)
     prepared.run(VARIABLES + INSTALL_COMMANDS)

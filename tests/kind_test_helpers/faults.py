@@ -363,7 +363,7 @@ class Faults:
         try:
             process = self._main_process(namespace, pod)
             node = self._pod(namespace, pod)["spec"]["nodeName"]
-        except (CommandFailed, KeyError, ValueError, IndexError):  # it is just starting
+        except CommandFailed, KeyError, ValueError, IndexError:  # it is just starting
             return False
         return self._succeeds(node, f"grep -q {library} /proc/{process}/maps")
 

@@ -176,7 +176,7 @@ MUTATIONS = (
     Mutation(
         name="leader trusts a stored total",
         file="store/indexes/totals.py",
-        old="(Malformed, ArithmeticError, LookupError, TypeError, ValueError)",
+        old="Malformed, ArithmeticError, LookupError, TypeError, ValueError",
         new="()",
         test=f"{FORGED}::test_forged_total_counts_as_zero[5]",
         fails_with="TypeError",

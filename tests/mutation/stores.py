@@ -29,7 +29,7 @@ MUTATIONS = (
     Mutation(
         name="store: one short read counts as damage",
         file="backup/stores/checked_reads.py",
-        old="except (Refused, UnsupportedFormat):",
+        old="except Refused, UnsupportedFormat:",
         new="except Corrupt:",
         test=f"{TESTS}::test_one_short_read_is_no_damage",
     ),

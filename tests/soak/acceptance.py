@@ -37,12 +37,12 @@ class Sample:
     per_s: float = 0.0
     calibration_ms: float = 0.0
 
-    def cpu_ms(self, previous: "Sample") -> float:
+    def cpu_ms(self, previous: Sample) -> float:
         """Return the members' CPU time for each transaction since `previous`."""
         transactions = self.per_s * (self.usage.time_s - previous.usage.time_s)
         return 1000 * (self.usage.cpu_s - previous.usage.cpu_s) / max(transactions, 1)
 
-    def idle_cores(self, previous: "Sample") -> float:
+    def idle_cores(self, previous: Sample) -> float:
         """Return the average number of the machine's cores that were idle since `previous`."""
         before, now = previous.usage, self.usage
         return (now.idle_s - before.idle_s) / (now.time_s - before.time_s)

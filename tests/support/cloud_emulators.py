@@ -20,7 +20,7 @@ from email.utils import formatdate
 from pathlib import Path
 
 from devcluster.builders import BUILDERS, build_go_program
-from devcluster.tool_versions import GO, NODE, Recipe
+from devcluster.tool_versions import GO, Recipe
 from devcluster.tools import ensure
 from support.process.javascript import install_with_npm
 from support.s3 import DIE_WITH_PARENT, free_port, wait_until_listening
@@ -39,7 +39,6 @@ AZURITE = Recipe(
     "azurite",
     "3.37.0",
     (*NPM_INSTALL, "--ignore-scripts", "azurite@3.37.0"),
-    needs=(NODE,),
     result="node_modules",
 )
 
@@ -74,7 +73,7 @@ def azure_server(folder: Path, host: str = "127.0.0.1") -> Iterator[Emulator]:
     credentials = folder / "credentials"
     credentials.mkdir(parents=True)
     (credentials / "account-key").write_text(key)
-    command: list[str | Path] = [ensure(NODE), modules / "azurite/dist/src/blob/main.js"]
+    command: list[str | Path] = ["node", modules / "azurite/dist/src/blob/main.js"]
     command += ["--inMemoryPersistence", "--disableTelemetry", "--skipApiVersionCheck", "--silent"]
     command += ["--blobHost", host, "--blobPort", str(port)]
     with _running(command, {"AZURITE_ACCOUNTS": f"{ACCOUNT}:{key}"}, folder, host, port):

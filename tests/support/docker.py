@@ -12,6 +12,7 @@ import contextlib
 import json
 import os
 import shutil
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,10 +24,9 @@ from devcluster.images import TARGETS
 from devcluster.paths import REPOSITORY
 from devcluster.providers.kind.images import workshop_of
 from devcluster.providers.local import cgroups
-from devcluster.tool_versions import IMAGE_PYTHON, NODE, WORKSHOP
+from devcluster.tool_versions import IMAGE_PYTHON, WORKSHOP
 from devcluster.tools import ensure
 from support.k8s.apiserver import process
-from support.process.javascript import NPM
 
 REGISTRY = "127.0.0.1:5000"
 START_S_MAX = 300.0
@@ -125,7 +125,12 @@ def _prepare_base_image(folder: Path) -> None:
         shutil.copy(REPOSITORY / "console" / name, folder)
     lists = [f"-r{REPOSITORY}/requirements/{name}.txt" for name in ("uv", "build", *TARGETS)]
     wheels = ("--no-deps", "--dest=wheels", "--only-binary=:all:", "--python-version", IMAGE_PYTHON)
-    pip = ("/usr/bin/python3", "-m", "pip", "download", *wheels, *lists)
-    npm = (ensure(NODE), "--use-openssl-ca", NODE.folder / NPM, "ci", "--omit=dev", "--cache=npm")
+    pip = (sys.executable, "-m", "pip", "download", *wheels, *lists)
+    npm = ("npm", "ci", "--omit=dev", "--cache=npm")
     run(*pip, folder=folder, seconds_max=BUILD_SECONDS_MAX)
-    run(*npm, folder=folder, seconds_max=BUILD_SECONDS_MAX)
+    run(
+        *npm,
+        folder=folder,
+        environment={**os.environ, "NODE_USE_SYSTEM_CA": "1"},
+        seconds_max=BUILD_SECONDS_MAX,
+    )

@@ -17,9 +17,6 @@ that cannot shrink has the marker `slow` instead, which leaves it to `make test-
 
 import os
 from collections.abc import Iterable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 EFFORTS = ("small", "normal", "large")
 EFFORT = os.environ.get("FAUNA_TEST_EFFORT") or "normal"
@@ -29,7 +26,7 @@ IS_SMALL = EFFORT == "small"
 FIRST_SEED = int(os.environ.get("FAUNA_TEST_SEED") or 0)
 
 
-def by_effort(small: T, normal: T, large: T | None = None) -> T:
+def by_effort[T](small: T, normal: T, large: T | None = None) -> T:
     """Return the value for the current effort. `large` defaults to `normal`."""
     return {"small": small, "normal": normal, "large": normal if large is None else large}[EFFORT]
 
@@ -49,7 +46,7 @@ def fuzz_inputs(normal: int) -> int:
     return int(os.environ.get("FAUNA_FUZZ") or examples(normal))
 
 
-def sample(cases: Iterable[T], small: int) -> list[T]:
+def sample[T](cases: Iterable[T], small: int) -> list[T]:
     """Return all cases, or at the small effort at most `small` evenly spaced ones."""
     every = list(cases)
     count = min(len(every), by_effort(small, len(every)))

@@ -19,7 +19,7 @@ class Issued:
 
     certificate: x509.Certificate
     key: Key
-    issuer: "Issued | None"
+    issuer: Issued | None
 
     @property
     def pem(self) -> bytes:

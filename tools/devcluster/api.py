@@ -57,7 +57,7 @@ class Api:
     _idle: _IdleConnections = field(default_factory=_IdleConnections, init=False, compare=False)
 
     @classmethod
-    def of(cls, kubeconfig: Mapping[str, Any]) -> "Api":
+    def of(cls, kubeconfig: Mapping[str, Any]) -> Api:
         """Create a client from the first cluster and user of a kubeconfig.
 
         Raises `Unavailable` if the kubeconfig has neither a token nor a client certificate, for
@@ -86,7 +86,7 @@ class Api:
         return cls(address.hostname, port, context)
 
     @classmethod
-    def from_file(cls, path: Path) -> "Api":
+    def from_file(cls, path: Path) -> Api:
         return cls.of(json.loads(path.read_text()))
 
     def text(self, path: str) -> str:
@@ -150,7 +150,7 @@ class Api:
         try:
             try:
                 return _exchange(connection, method, path, payload, headers)
-            except (ConnectionError, ssl.SSLError):
+            except ConnectionError, ssl.SSLError:
                 if not is_reused:
                     raise
             return _exchange(connection, method, path, payload, headers)
@@ -206,5 +206,5 @@ def _check_status(status: int, content: bytes) -> None:
 def _message(content: bytes) -> str:
     try:
         return str(json.loads(content)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return content.decode(errors="replace")[:500]

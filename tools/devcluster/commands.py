@@ -4,14 +4,11 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from devcluster.failures import CommandFailed, WaitTimeout
 
 COMMAND_SECONDS_MAX = 120.0  # twenty times the slowest short command observed
 POLL_SECONDS = 0.05
-
-Result = TypeVar("Result")
 
 
 def run(
@@ -54,12 +51,12 @@ def succeeds(*command: str | Path, seconds_max: float = COMMAND_SECONDS_MAX) -> 
     """Run a command and return whether it exited with status 0."""
     try:
         run(*command, seconds_max=seconds_max)
-    except (CommandFailed, WaitTimeout):
+    except CommandFailed, WaitTimeout:
         return False
     return True
 
 
-def wait_for(
+def wait_for[Result](
     what: str,
     probe: Callable[[], Result | None],
     *,

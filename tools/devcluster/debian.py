@@ -22,8 +22,7 @@ from devcluster.tool_versions import LOCAL_PACKAGES, TEST_PACKAGES
 EVERYTHING = {**TEST_PACKAGES, **LOCAL_PACKAGES}
 INSTALL = ("install", "--no-install-recommends", "--no-remove")
 APT_GET = Path("/usr/bin/apt-get")
-# Other distributions and other builds of Python provide these without Debian's marker files.
-OPTIONAL = frozenset({"ca-certificates", "python3-dev", "python3-pip", "python3-venv"})
+OPTIONAL = frozenset({"ca-certificates"})  # Other distributions have no such marker file.
 
 
 def missing_packages(packages: Mapping[str, str]) -> list[str]:

@@ -139,7 +139,7 @@ class Database:
         """
         try:
             status = self.status()
-        except (Refused, OSError):  # the resource or the API server may be absent on purpose
+        except Refused, OSError:  # the resource or the API server may be absent on purpose
             return None
         fields = ("phase", "voters", "learners", "readyReplicas", "updatedReplicas")
         reasons = [each.get("reason") for each in status.get("conditions", ())]
@@ -287,7 +287,7 @@ def responds(host: str, port: int, ca_file: str | None, timeout_s: float = 2) ->
     try:
         connection.request("GET", "/ping")
         connection.getresponse()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     finally:
         connection.close()

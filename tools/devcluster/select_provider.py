@@ -55,5 +55,5 @@ def docker_answers() -> bool:
     command = ("docker", "info", "--format", "{{.ServerVersion}}")
     try:
         return bool(run(*command, seconds_max=DOCKER_SECONDS_MAX).strip())
-    except (CommandFailed, WaitTimeout):
+    except CommandFailed, WaitTimeout:
         return False

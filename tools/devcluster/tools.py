@@ -35,7 +35,6 @@ from devcluster.tool_versions import (
     KIND,
     KUBECTL,
     KUBERNETES,
-    NODE,
     PAUSE,
     TEST_PACKAGES,
     VERSITYGW,
@@ -44,7 +43,7 @@ from devcluster.tool_versions import (
     Recipe,
 )
 
-FOR_TESTS = (NODE, HELM, VERSITYGW)  # what `make test` uses even without a cluster
+FOR_TESTS = (HELM, VERSITYGW)  # what `make test` uses even without a cluster
 LOCAL_IMAGES = (PAUSE, BASE, WORKSHOP)
 PROGRAMS = {  # what each provider needs to start a cluster and deploy the operator
     Provider.LOCAL: (KUBERNETES, COREDNS, HELM),
@@ -93,7 +92,7 @@ def installed(recipe: Recipe) -> Path | None:
     arguments, oldest = FROM_PATH[recipe]
     try:
         version = re.search(r"v(\d+)\.(\d+)", run(found, *arguments))
-    except (CommandFailed, WaitTimeout):
+    except CommandFailed, WaitTimeout:
         return None
     return Path(found) if version and (int(version[1]), int(version[2])) >= oldest else None
 

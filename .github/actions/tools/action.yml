@@ -1,5 +1,5 @@
 name: Set up test tools
-description: Install micromamba and restore the tool cache that `make tools` fills.
+description: Install micromamba and Node.js, and restore the tool cache that `make tools` fills.
 
 inputs:
   cache-name:
@@ -13,6 +13,9 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 26
     - uses: actions/cache@v5
       with:
         # The product images change with every commit, and the rest is temporary build state.

@@ -1,16 +1,15 @@
 module example.com/loadgen
 
-go 1.25.0
+go 1.27.0
 
 require (
-	github.com/jackc/pgx/v5 v5.7.5
-	go.mongodb.org/mongo-driver/v2 v2.3.0
-	golang.org/x/net v0.38.0
+	github.com/jackc/pgx/v5 v5.14.1
+	go.mongodb.org/mongo-driver/v2 v2.11.0
+	golang.org/x/net v0.65.0
 )
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	golang.org/x/crypto v0.37.0 // indirect
-	golang.org/x/text v0.24.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )

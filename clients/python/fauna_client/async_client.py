@@ -15,7 +15,7 @@ import weakref
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from fauna_client.connections.pool import AsyncConnectionPool
 from fauna_client.discovery import (
@@ -58,8 +58,6 @@ _NOT_OPEN_MESSAGE = "the AsyncClient is not open; use `async with` or `await cli
 _OTHER_LOOP_MESSAGE = (
     "the AsyncClient is in use on another event loop; create a client for each thread or loop"
 )
-_T = TypeVar("_T")
-_S = TypeVar("_S", bound=AsyncSubscription[Any])
 
 
 class AsyncClient(SessionAttributes):
@@ -247,7 +245,7 @@ class AsyncClient(SessionAttributes):
         self._subscriptions = weakref.WeakSet()
         return self
 
-    async def _run(self, steps: Exchange[_T]) -> _T:
+    async def _run[T](self, steps: Exchange[T]) -> T:
         if self._is_closed:
             raise SystemError(CLOSED_MESSAGE)
         return await self._core.run(steps)
@@ -264,7 +262,7 @@ class AsyncClient(SessionAttributes):
                 elif isinstance(step, Emit):
                     yield step.value
 
-    def _subscribe(self, kind: type[_S], steps: Iteration) -> _S:
+    def _subscribe[S: AsyncSubscription[Any]](self, kind: type[S], steps: Iteration) -> S:
         if not self._is_open:
             raise SystemError(CLOSED_MESSAGE if self._is_closed else self._core.closed_message)
         subscription = kind(steps, self._run)
@@ -329,7 +327,7 @@ class _Core:
         if not self._active_requests:  # Otherwise, the last query to finish closes it.
             await pool.close()
 
-    async def run(self, steps: Exchange[_T]) -> _T:
+    async def run[T](self, steps: Exchange[T]) -> T:
         if self._pool is not None and not self._is_on_this_loop():
             await self._start()
         pool = self._pool
@@ -395,13 +393,13 @@ class _Core:
                 except TimeoutError:
                     pass
 
-    async def _run_steps(self, steps: Exchange[_T], pool: AsyncConnectionPool) -> _T:
+    async def _run_steps[T](self, steps: Exchange[T], pool: AsyncConnectionPool) -> T:
         outcome: Outcome = None
         while True:
             try:
                 step = steps.send(outcome)
             except StopIteration as end:
-                result: _T = end.value
+                result: T = end.value
                 return result
             outcome = None
             if isinstance(step, Wait):

@@ -19,7 +19,7 @@ import time
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from fauna_client.connections.pool import ConnectionPool
 from fauna_client.discovery import (
@@ -58,8 +58,6 @@ from fauna_client.values import (
 )
 
 CLOSE_WAIT_S = 1.0
-_T = TypeVar("_T")
-_S = TypeVar("_S", bound=Subscription[Any])
 
 
 class Client(SessionAttributes):
@@ -260,14 +258,14 @@ class Client(SessionAttributes):
     def _is_open(self) -> bool:
         return not self._is_closed and not self._core.closed
 
-    def _derive(self, origin: "Client", secret: str) -> Self:
+    def _derive(self, origin: Client, secret: str) -> Self:
         """Replace the state that a shallow copy must not share."""
         self._origin, self._session = origin, self._session.with_secret(secret)
         self._subscriptions = weakref.WeakSet()
         _DERIVED_CLIENTS.add(self)
         return self
 
-    def _run(self, steps: Exchange[_T]) -> _T:
+    def _run[T](self, steps: Exchange[T]) -> T:
         if self._is_closed:
             raise SystemError(CLOSED_MESSAGE)
         return self._core.run(steps)
@@ -284,7 +282,7 @@ class Client(SessionAttributes):
                 elif isinstance(step, Emit):
                     yield step.value
 
-    def _subscribe(self, kind: type[_S], steps: Iteration) -> _S:
+    def _subscribe[S: Subscription[Any]](self, kind: type[S], steps: Iteration) -> S:
         if self._is_closed:
             raise SystemError(CLOSED_MESSAGE)
         # The subscription refers to the client, which is therefore not garbage-collected before it.
@@ -376,7 +374,7 @@ class _Core:
                 if thread.ident is None and not self.closed:
                     thread.start()
 
-    def run(self, steps: Exchange[_T]) -> _T:
+    def run[T](self, steps: Exchange[T]) -> T:
         self._start_threads()
         with self._in_flight():
             return self._run_steps(steps)
@@ -431,13 +429,13 @@ class _Core:
                 if self._discovery.cluster is not None:
                     self._rediscover.wait(DISCOVERY_INTERVAL_S * random.uniform(0.8, 1.2))  # noqa: S311
 
-    def _run_steps(self, steps: Exchange[_T]) -> _T:
+    def _run_steps[T](self, steps: Exchange[T]) -> T:
         outcome: Outcome = None
         while True:
             try:
                 step = steps.send(outcome)
             except StopIteration as end:
-                result: _T = end.value
+                result: T = end.value
                 return result
             outcome = None
             if isinstance(step, Wait):

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from fauna_client.endpoints import Cluster, Member
 from fauna_client.errors import (
@@ -18,7 +18,6 @@ from fauna_client.retry_policy import FINAL_CODES
 from fauna_client.tagged import decode
 from fauna_client.values import Event, FeedPage, Result
 
-_T = TypeVar("_T")
 _STRUCTURE_ERRORS = (KeyError, TypeError, AttributeError, RecursionError)
 
 
@@ -128,7 +127,7 @@ def _read_member(content: Any) -> Member:
     )
 
 
-def _field(content: Any, name: str, kind: type[_T]) -> _T:
+def _field[T](content: Any, name: str, kind: type[T]) -> T:
     """Return a field of a JSON object. Raises `ValueError` unless it has the type `kind`."""
     if isinstance(content, dict) and isinstance(value := content.get(name), kind):
         return value

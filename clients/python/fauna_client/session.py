@@ -46,7 +46,7 @@ class Session:
         self.on_failure: Callable[[], None] = lambda: None  # triggers member discovery
         self._lock = threading.Lock()
 
-    def with_secret(self, secret: str) -> "Session":
+    def with_secret(self, secret: str) -> Session:
         """Return a session that shares the endpoints and the observed transaction times."""
         derived = copy.copy(self)
         derived.settings = replace(self.settings, secret=SecretSource(secret))

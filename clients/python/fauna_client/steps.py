@@ -11,14 +11,7 @@ import math
 import ssl
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
-
-if TYPE_CHECKING:
-    import typing_extensions
-
-    _T = typing_extensions.TypeVar("_T", default=None)
-else:
-    _T = TypeVar("_T")
+from typing import Any
 
 
 @dataclass(frozen=True)
@@ -76,7 +69,7 @@ class NoResponse:
 
 Step = Send | Wait
 Outcome = Responded | NotSent | NoResponse | None
-Exchange = Generator[Step, Outcome, _T]
+type Exchange[T = None] = Generator[Step, Outcome, T]
 
 
 @dataclass(frozen=True)
@@ -121,4 +114,4 @@ class Disconnect:
 
 
 IterationStep = Request | Emit | Wait | Connect | Receive | Disconnect
-Iteration = Generator[IterationStep, Any, _T]
+type Iteration[T = None] = Generator[IterationStep, Any, T]

@@ -115,7 +115,7 @@ function readCa(options: ClientOptions, file: string | undefined): ClientOptions
   }
   if (options.ca === undefined) return undefined;
   throw new TypeError(
-    "The option ca needs Node.js 20.16 or 22.3 and later, and cannot be combined with fetch. " +
+    "The option ca needs Node.js, and cannot be combined with fetch. " +
       "Add the CA to the trust store of the browser or the runtime instead.",
   );
 }

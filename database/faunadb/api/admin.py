@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from aiohttp import web
@@ -81,7 +81,6 @@ _STATUS: dict[str, int] = {
     "unavailable": 503,
     "outcome_unknown": 503,
 }
-_Body = TypeVar("_Body")
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
@@ -279,12 +278,12 @@ class AdminServer:
         change = self._administration.standby.set_fencing
         return await self._change_role(request, "cluster.fencing", FencingRequest, change)
 
-    async def _change_role(
+    async def _change_role[Body](
         self,
         request: web.Request,
         action: str,
-        body_type: type[_Body],
-        change: Callable[[_Body, Callable[[], None]], Awaitable[RoleReport]],
+        body_type: type[Body],
+        change: Callable[[Body, Callable[[], None]], Awaitable[RoleReport]],
     ) -> web.Response:
         audit = self._auditor(request)
         body = await _read_body(request, body_type)
@@ -400,9 +399,9 @@ def _actor(request: web.Request) -> Actor:
     return Actor("certificate", name=subject.get("commonName", ""), serial=serial)
 
 
-async def _read_body(
-    request: web.Request, kind: type[_Body], decode: Callable[..., _Body] = msgspec.json.decode
-) -> _Body:
+async def _read_body[Body](
+    request: web.Request, kind: type[Body], decode: Callable[..., Body] = msgspec.json.decode
+) -> Body:
     """Decode the request body. Raises `AdminError` if it is invalid."""
     try:
         async with asyncio.timeout(BODY_S):
@@ -450,7 +449,7 @@ def _parse_position(request: web.Request) -> Position:
         return Position()
     try:
         return decode(bytes.fromhex(request.query["after"]), Position)
-    except (ValueError, Malformed):
+    except ValueError, Malformed:
         message = "after must be the encoded position of a block, in hexadecimal"
         raise AdminError("invalid_request", message) from None
 

@@ -13,7 +13,6 @@ domain resolve to 127.0.0.1 counts as the same origin, and sends no Origin heade
 import ipaddress
 import re
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
@@ -37,7 +36,6 @@ _LOOPBACK_ORIGIN = re.compile(r"https?://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]
 _DEFAULT_PORT = re.compile(r"(?:(http://.*):80|(https://.*):443)")
 _PORT = re.compile(r":[0-9]*$")
 _PRIVATE_DOMAINS = (".localhost", ".internal")  # reserved, so no public DNS server controls them
-_Response = TypeVar("_Response", bound=Response | StreamingResponse)
 
 
 @dataclass(frozen=True)
@@ -70,7 +68,9 @@ class BrowserPolicy:
                 return protocol_error(403, "forbidden", text)
         return None
 
-    def with_headers(self, response: _Response, headers: dict[str, str]) -> _Response:
+    def with_headers[R: Response | StreamingResponse](
+        self, response: R, headers: dict[str, str]
+    ) -> R:
         """Return `response` with the headers that let an allowed page read it."""
         origin = headers.get("origin")
         if origin is None or not self._allows_origin(origin, headers):

@@ -137,7 +137,7 @@ class SnapshotStream(msgspec.Struct, frozen=True):
     incarnation: int
     incarnation_salt: str  # 32 hex digits
     size_bytes: int  # an estimate for the entire snapshot
-    chunks: AsyncGenerator[bytes, None]
+    chunks: AsyncGenerator[bytes]
     close: Callable[[], None]
 
 
@@ -147,7 +147,7 @@ class LogStream(msgspec.Struct, frozen=True):
     incarnation: int
     incarnation_salt: str  # 32 hex digits
     last: int  # below the requested index if there are no entries
-    chunks: AsyncGenerator[bytes, None]
+    chunks: AsyncGenerator[bytes]
 
 
 class RoleAdministration(Protocol):

@@ -6,7 +6,6 @@ takes the request. It returns the response, or None if a later step will.
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar, TypeVarTuple
 
 from faunadb.api.headers import Options
 from faunadb.api.responses import INTERNAL_ERROR, AnyResponse, protocol_error
@@ -15,9 +14,7 @@ from faunadb.failures import FAILURES, Boundary
 from faunadb.node.call import Call
 from faunadb.node.requests import Caller
 
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
-Step = Callable[["Request", T], AnyResponse | None]
+type Step[T] = Callable[[Request, T], AnyResponse | None]
 
 
 class Request(Call, kw_only=True):
@@ -53,8 +50,8 @@ class Request(Call, kw_only=True):
         """Record the result of `Gate`."""
         self.caller = caller
 
-    def attempt(
-        self, step: "Callable[[Request, *Arguments], AnyResponse | None]", *arguments: *Arguments
+    def attempt[*Arguments](
+        self, step: Callable[[Request, *Arguments], AnyResponse | None], *arguments: *Arguments
     ) -> AnyResponse | None:
         """Call a step. If it fails, return the 500 response, or the request would never end."""
         try:
@@ -63,11 +60,11 @@ class Request(Call, kw_only=True):
             FAILURES.contain(Boundary.REQUEST, error)
             return protocol_error(500, *INTERNAL_ERROR)
 
-    def run(self, step: Step[T], argument: T) -> None:
+    def run[T](self, step: Step[T], argument: T) -> None:
         """Call a step, and send its response if it has one."""
         if (response := self.attempt(step, argument)) is not None:
             self.respond(response)
 
-    def then(self, step: Step[T]) -> Callable[[T], None]:
+    def then[T](self, step: Step[T]) -> Callable[[T], None]:
         """Return the callback that runs `step` with a result of the database."""
         return partial(self.run, step)

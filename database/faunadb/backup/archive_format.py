@@ -125,7 +125,7 @@ class ReadPointRecord(msgspec.Struct, frozen=True):
         """Return whether a segment is known to hold no transaction."""
         return 0 < self.idle_from <= segment.first and segment.last <= self.index
 
-    def followed_by(self, later: "ReadPointRecord", skipped_index: int) -> "ReadPointRecord":
+    def followed_by(self, later: ReadPointRecord, skipped_index: int) -> ReadPointRecord:
         """Return the record that replaces this one. `skipped_index` is the end of the last gap.
 
         A backup before a gap cannot reach `later`, so its window still depends on this point.
@@ -271,7 +271,7 @@ def decode_read_point(data: bytes) -> ReadPointRecord:
     """Decode a read point. A damaged one gives the default record, which claims nothing."""
     try:
         stored = msgspec.json.decode(data, type=ReadPointRecord)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return ReadPointRecord()
     # The checksum covers the stored bytes, which may have the fields of another version.
     plain = data.replace(b'"sha256":"%s"' % stored.sha256.encode(), b'"sha256":""')

@@ -177,7 +177,7 @@ class Catalog(NamedTuple):
             if found != own or key.endswith(f"/{READ_POINT}")
         ]
 
-    def without(self, manifest: Manifest, problem: str, *, is_archived: bool = False) -> "Catalog":
+    def without(self, manifest: Manifest, problem: str, *, is_archived: bool = False) -> Catalog:
         """Return the catalog in which one of the usable backups has become unusable."""
         timelines = []
         unusable = list(self.unusable)
@@ -394,7 +394,7 @@ class _SegmentTimes:
             return 0  # stays on the path for the same reason
         except UnsupportedFormat:
             return 0  # stays on the path for the same reason
-        except (Corrupt, ObjectMissing):
+        except Corrupt, ObjectMissing:
             return None
 
 

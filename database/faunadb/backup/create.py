@@ -173,7 +173,7 @@ def _find_or_make(options: BackupOptions, context: BackupContext) -> tuple[Manif
     try:
         own = _prepare(options, context)
         manifest = _commit(own, context.objects)
-    except (Corrupt, ObjectMissing):  # A run that completes first deletes the parts of this one.
+    except Corrupt, ObjectMissing:  # A run that completes first deletes the parts of this one.
         if manifest := find_manifest(context.objects, options.cluster_id, options.backup_id):
             return manifest, False
         raise
@@ -223,7 +223,7 @@ def _blaming_damage(reader: BulkReader, fetched: FetchedSnapshot) -> Iterator[No
     """Check the state hash after an unexpected error, which decoding a damaged pair can cause."""
     try:
         yield
-    except (Corrupt, OSError):
+    except Corrupt, OSError:
         raise
     except Exception:
         state_hash = StateHash()

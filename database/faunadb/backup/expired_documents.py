@@ -20,7 +20,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import compress
 from operator import itemgetter, ne
-from typing import TypeVar
 from zlib import crc32
 
 import msgspec
@@ -43,7 +42,6 @@ PATH_CHARACTERS_MAX = 100  # The result must fit in a container's termination me
 _DEFINITIONS = (SystemCollection.COLLECTION, SystemCollection.DATABASE)
 _TTL_TAGS = frozenset(bytes((tag,)) for tag in mvcc.TTL_TAGS)
 _HASHES = 2**32  # the number of values of `crc32`
-_Value = TypeVar("_Value")
 _first_byte = itemgetter(slice(1))
 
 
@@ -68,7 +66,7 @@ class _Sample:
         self.weight *= 2
         self.expiries_us = dict(self.selected(self.expiries_us.items()))
 
-    def selected(self, items: Iterable[tuple[bytes, _Value]]) -> list[tuple[bytes, _Value]]:
+    def selected[Value](self, items: Iterable[tuple[bytes, Value]]) -> list[tuple[bytes, Value]]:
         """Return the items whose key prefixes belong to the sample."""
         hash_end = _HASHES // self.weight
         return [item for item in items if crc32(item[0]) < hash_end]

@@ -20,10 +20,9 @@ import io
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 import aiohttp
 import msgspec
@@ -52,7 +51,6 @@ READ_TIMEOUT_S = 30.0  # between two chunks of a response
 NEAR_ENTRIES = 1000  # a follower at most this far behind is preferred to the leader
 _CHUNK_BYTES = 256 * 1024
 _GONE = 410
-T = TypeVar("T")
 
 
 class MemberFailed(Exception):
@@ -203,15 +201,15 @@ class MemberClient:
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
         """Send a request to the leader. Raises `MemberFailed`, or `AdminError` for a refusal."""
         timeout_s = READ_TIMEOUT_S if request.payload else SURVEY_TIMEOUT_S
-        decode = partial(msgspec.msgpack.decode, type=ReplayResponse)
+        decode = msgspec.msgpack.Decoder(ReplayResponse).decode
         return await self._ask_leader("replay", request, timeout_s, decode)
 
     async def load(self, step: Step) -> LoadResponse:
         """Send a step of a load to the leader. Raises `MemberFailed`."""
-        decode = partial(msgspec.json.decode, type=LoadResponse)
+        decode = msgspec.json.Decoder(LoadResponse).decode
         return await self._ask_leader("load", step, READ_TIMEOUT_S, decode)
 
-    async def _ask_leader(
+    async def _ask_leader[T](
         self, action: str, request: object, timeout_s: float, decode: Callable[[bytes], T]
     ) -> T:
         address = self._leader
@@ -297,7 +295,7 @@ async def _resolve(host: str) -> list[str]:
     try:
         async with asyncio.timeout(SURVEY_TIMEOUT_S):
             found = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return sorted({str(endpoint[0]) for *_, endpoint in found})
 

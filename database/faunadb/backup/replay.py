@@ -93,7 +93,7 @@ class Target:
         return "" if self.ts_us is None else f"ts {self.ts_us}"
 
     @classmethod
-    def parse(cls, text: str) -> "Target":
+    def parse(cls, text: str) -> Target:
         """Parse the result of `str`.
 
         >>> Target.parse(str(Target(index=7))), Target.parse("")
@@ -245,7 +245,7 @@ def authentic_read_point(objects: ObjectStore, folder: str) -> ReadPointRecord:
     """Like `stored_read_point`, but return the default for a refused or archived one."""
     try:
         return stored_read_point(objects, folder)
-    except (Refused, ObjectArchived):
+    except Refused, ObjectArchived:
         return ReadPointRecord()
 
 
@@ -263,7 +263,7 @@ def claimed_summary(refused: Refused) -> SegmentSummary | None:
         return None
     try:
         summary = msgspec.json.decode(refused.summary, type=SegmentSummary)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     return summary if 0 <= summary.last_ts <= summary.highest_us <= TIME_US_MAX else None
 

@@ -334,7 +334,7 @@ class Restorer:
     def _read(self, name: str, magic: bytes, type_: type[RestoreResult]) -> RestoreResult | None:
         try:
             return decode_marker(magic, type_, read_small_file(self._files, name))
-        except (FileNotFoundError, Malformed):
+        except FileNotFoundError, Malformed:
             return None
 
 

@@ -46,7 +46,7 @@ class ScratchCopy:
         self._store = store
 
     @contextmanager
-    def write(self) -> Iterator["_ScratchWriter"]:
+    def write(self) -> Iterator[_ScratchWriter]:
         with self._store.write() as writer:
             yield _ScratchWriter(writer)
 

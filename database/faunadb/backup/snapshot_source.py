@@ -353,7 +353,7 @@ async def _raise_for_error(response: aiohttp.ClientResponse) -> None:
     try:
         error = json.loads(await response.text())["error"]
         code, message = str(error["code"]), str(error["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         code = str(response.status)
         message = "the response contains no error message"
     if response.status == HTTPStatus.SERVICE_UNAVAILABLE:

@@ -27,16 +27,16 @@ class Work(msgspec.Struct, frozen=True):
     bytes: int = 0  # uncompressed
 
     @classmethod
-    def of_backup(cls, manifest: Manifest) -> "Work":
+    def of_backup(cls, manifest: Manifest) -> Work:
         return cls(pairs=manifest.pairs, bytes=manifest.size_bytes())
 
     @classmethod
-    def of_entries(cls, entries: Sequence[Entry], segments: int = 0) -> "Work":
+    def of_entries(cls, entries: Sequence[Entry], segments: int = 0) -> Work:
         payloads = (entry.payload for entry in entries if entry.kind is EntryKind.DATA)
         size_bytes = sum(len(entry.raw) for entry in entries)
         return cls(segments, len(entries), sum(map(written_pairs_count, payloads)), size_bytes)
 
-    def plus(self, other: "Work", factor: float = 1) -> "Work":
+    def plus(self, other: Work, factor: float = 1) -> Work:
         """Return the sum of this amount and `factor` times `other`.
 
         >>> Work(1, 10, 20, 300).plus(Work(0, 4, 8, 100), -0.5)

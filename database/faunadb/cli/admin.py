@@ -24,6 +24,8 @@ from faunadb.model.role import LEASE_S_MAX, LEASE_S_MIN
 from faunadb.model.times import format_micros
 from faunadb.net.tls import client_context, sibling_address
 from faunadb.server.process.exit_codes import IO_ERROR, fail
+lazy from faunadb.backup.replay import parse_time
+lazy from faunadb.net.admin_client import AdminClient
 
 TIMEOUT_S = 15.0
 REDIRECTS_MAX = 3  # more redirects mean that the members disagree about the leader
@@ -136,8 +138,6 @@ def role_conditions(command: Any) -> Any:
 
 def _role_request(path: str, options: dict[str, Any]) -> Callable[..., Any]:
     """Return a function that sends the options of a command as a request to `path`."""
-    from faunadb.backup.replay import parse_time  # noqa: PLC0415 - keeps --help fast
-
     connection = {name: options.pop(name) for name in ("endpoint", "tls_dir", "server_name")}
     for name in options.keys() & {"not_after", "target_ts"}:
         try:
@@ -468,8 +468,6 @@ async def _request(
 ) -> tuple[int, Any]:
     """Send one request and return (status, JSON body). Raises OSError if there is no response."""
     # Importing aiohttp would double the startup time of every command.
-    from faunadb.net.admin_client import AdminClient  # noqa: PLC0415
-
     async with aclosing(AdminClient(partial(client_context, tls_dir))) as client:
         if body is None:
             return await client.get(url, timeout_s=TIMEOUT_S, server_name=server_name)

@@ -13,7 +13,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from itertools import repeat
 from random import SystemRandom
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import click
 import httpx
@@ -31,7 +31,6 @@ from faunadb.cli.retry_policy import (
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
 PROBE_TIMEOUT_S = 3.0
-_Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
 
@@ -47,7 +46,7 @@ class RequestRefused(RequestFailed):
         self.status, self.code, self.summary = status, code, summary
 
 
-def decode_response(response: httpx.Response, result: type[_Result]) -> _Result:
+def decode_response[Result](response: httpx.Response, result: type[Result]) -> Result:
     """Return the JSON body of a response. Raises `RequestFailed` if it has another type."""
     try:
         return msgspec.json.decode(response.content, type=result)
@@ -141,7 +140,7 @@ class ClusterClient:
         body = msgspec.json.encode({"query": text, "arguments": arguments})
         return self.post_json("/query/1", body, dict[str, Any])
 
-    def post_json(self, path: str, body: Body, result: type[_Result]) -> _Result:
+    def post_json[Result](self, path: str, body: Body, result: type[Result]) -> Result:
         """Return the decoded response of `post`."""
         return decode_response(self.post(path, body), result)
 
@@ -194,7 +193,7 @@ class ClusterClient:
             body = response.json()
             error, summary = body["error"], str(body.get("summary", ""))
             code, message = str(error.get("code", "")), str(error["message"])
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             code, summary, message = (
                 "",
                 "",

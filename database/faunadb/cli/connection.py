@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 import click
 from click.core import ParameterSource
+lazy import httpx
 
 from faunadb.cli.options import option_group
 from faunadb.fql.auth.credentials import decode_secret
@@ -51,11 +52,11 @@ class Connection:
         role = scope.pop() if scope else "admin"
         return f"{key}:{'/'.join((*scope, *self.database))}:{role}"
 
-    def in_database(self, database: tuple[str, ...]) -> "Connection":
+    def in_database(self, database: tuple[str, ...]) -> Connection:
         """Return a copy for another path from the secret's own database."""
         return replace(self, database=database)
 
-    def as_caller(self, scope: str) -> "Connection":
+    def as_caller(self, scope: str) -> Connection:
         """Return a copy that acts as the role or the document `scope`, such as `@role/clerk`.
 
         Raises `click.UsageError` for a token, because the server would ignore its scope.
@@ -78,8 +79,6 @@ class Connection:
 
     def client_arguments(self, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
         """Return the keyword arguments for an `httpx.Client` or an `httpx.AsyncClient`."""
-        import httpx  # noqa: PLC0415 - see the module's note
-
         return {
             "base_url": self.endpoint,
             "headers": {"authorization": f"Bearer {self.scoped_secret}"},
@@ -88,10 +87,8 @@ class Connection:
             "trust_env": False,
         }
 
-    def client(self, timeout_s: float = TIMEOUT_S) -> "httpx.Client":
+    def client(self, timeout_s: float = TIMEOUT_S) -> httpx.Client:
         """Return an authenticated HTTP client, which the caller must close."""
-        import httpx  # noqa: PLC0415 - see the module's note
-
         return httpx.Client(**self.client_arguments(timeout_s))
 
     def describe_failure(self, error: Exception) -> str:
@@ -139,13 +136,11 @@ def _database(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ..
 
 def _endpoint(_: click.Context, __: click.Parameter, text: str) -> str:
     """Return the first URL of `text`. The Python client allows a list in FAUNA_ENDPOINT."""
-    import httpx  # noqa: PLC0415 - see the module's note
-
     try:
         url = urlsplit(text.partition(",")[0].strip())
         host = httpx.URL(url.geturl()).raw_host.decode().encode("idna")  # as the resolver does
         is_valid = url.scheme in ("http", "https") and bool(host) and url.port != 0
-    except (ValueError, httpx.InvalidURL):
+    except ValueError, httpx.InvalidURL:
         is_valid = False
     if not is_valid or "@" in url.netloc:
         raise click.BadParameter(f"expected a URL such as {ENDPOINT_DEFAULT}")
@@ -235,7 +230,7 @@ def _read_ca(path: Path | None) -> str:
     pem = _read(path, "--ca-file").encode("ascii", "ignore").decode()  # comments may be UTF-8
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise click.UsageError(f"--ca-file {path} contains no PEM certificate") from None
     return pem
 

@@ -20,6 +20,11 @@ from faunadb.cli.serve import (
 from faunadb.server.process.exit_codes import fail
 from faunadb.server.settings import Address
 from faunadb.syscalls import die_with_parent
+lazy from faunadb.cli.demo import load_demo
+lazy from faunadb.cli.dev_ca import CLIENTS, write_dev_ca
+lazy from faunadb.cli.dev_cluster import decode_settings, run_dev_cluster
+lazy from faunadb.server.dev import dev_settings, run_dev
+lazy from faunadb.server.server import serve_member
 
 
 @click.command()
@@ -83,8 +88,6 @@ def dev(
 
     Web pages can use it only if they are served from localhost or listed with --cors-origin.
     """
-    from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
-
     data_dir = data_dir or Path(".faunadb" if members == 1 else ".faunadb-cluster")
     settings = dev_settings(
         data_dir,
@@ -99,8 +102,6 @@ def dev(
 
     def on_ready(endpoint: str) -> None:
         if demo:
-            from faunadb.cli.demo import load_demo  # noqa: PLC0415 - only needed here
-
             click.echo(load_demo(endpoint, secret))
         if settings.has_console:
             click.echo(f"The console is at {endpoint}/console/")
@@ -108,8 +109,6 @@ def dev(
     if members == 1:
         run_program(lambda: uvloop.run(run_dev(settings, secret, on_ready)))
     else:
-        from faunadb.cli.dev_cluster import run_dev_cluster  # noqa: PLC0415 - keeps --help fast
-
         run_program(lambda: run_dev_cluster(settings, members, secret, on_ready))
 
 
@@ -119,9 +118,6 @@ def dev(
 def dev_member(parent: int, settings: str) -> None:
     """Run one member for `faunadb dev --members`. Do not run this command by hand."""
     die_with_parent(parent)
-    from faunadb.cli.dev_cluster import decode_settings  # noqa: PLC0415 - keeps --help fast
-    from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
-
     run_program(lambda: uvloop.run(serve_member(decode_settings(settings))))
 
 
@@ -144,8 +140,6 @@ def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
     Writes one subdirectory of DIRECTORY for each member, plus `operator`, `backup`, `replay` and
     `load`. The CA key is stored unencrypted, so use this for development only.
     """
-    from faunadb.cli.dev_ca import CLIENTS, write_dev_ca  # noqa: PLC0415 - keeps --help fast
-
     hosts_by_member = {}
     for text in members:
         name, equals, hosts = text.partition("=")

@@ -126,7 +126,7 @@ class _Member:
     """One child process. `restart_at_s` is set while it waits to be started again."""
 
     settings: MemberSettings
-    process: "subprocess.Popen[bytes] | None" = None
+    process: subprocess.Popen[bytes] | None = None
     restart_at_s: float | None = None
     is_returning: bool = False  # it was restarted and has not caught up yet
 
@@ -331,7 +331,7 @@ async def _supervise(
         _stop([member.process for member in members if member.process is not None])
 
 
-def _stop(processes: "list[subprocess.Popen[bytes]]") -> None:
+def _stop(processes: list[subprocess.Popen[bytes]]) -> None:
     for process in processes:
         process.terminate()
         process.send_signal(signal.SIGCONT)  # the user may have frozen it

@@ -4,14 +4,13 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-_Options = TypeVar("_Options", bound="DataclassInstance")
 Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
 _UNITS_S = {"h": 3600, "m": 60, "s": 1}
 
@@ -68,7 +67,7 @@ def option_group(*options: Decorator) -> Decorator:
     return add_options
 
 
-def typed(kind: type[_Options], values: Mapping[str, Any]) -> _Options:
+def typed[Options: "DataclassInstance"](kind: type[Options], values: Mapping[str, Any]) -> Options:
     """Return a dataclass whose fields have the values of the options with the same names."""
     return kind(**{field.name: values[field.name] for field in fields(kind)})
 

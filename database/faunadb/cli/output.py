@@ -10,6 +10,7 @@ from contextlib import redirect_stdout
 from typing import Any
 
 import click
+lazy import tabulate
 
 LIVE_INTERVAL_S = 0.1
 LOG_INTERVAL_S = 5.0
@@ -64,8 +65,6 @@ def aligned(
     >>> aligned([("NAME", "SIZE"), ("日本", "007")], right=[1])
     ['NAME  SIZE', '日本   007']
     """
-    import tabulate  # noqa: PLC0415 - keeps the commands without a table fast
-
     table: str = tabulate.tabulate(
         rows,
         tablefmt=tabulate.simple_separated_format(separator),

@@ -46,7 +46,7 @@ class BackupResult(Struct, frozen=True):
     hashes_compared: int | UnsetType = UNSET
 
     @classmethod
-    def of(cls, manifest: Manifest, verified: Verify) -> "BackupResult":
+    def of(cls, manifest: Manifest, verified: Verify) -> BackupResult:
         """Summarize a backup that has passed the verification `verified`."""
         return cls(
             backup_id=manifest.backup_id,
@@ -203,7 +203,7 @@ class DatabaseRestoreResult(Struct, frozen=True):
     warnings: tuple[str, ...]
 
     @classmethod
-    def of(cls, load: Load, *, dry_run: bool, already_published: bool) -> "DatabaseRestoreResult":
+    def of(cls, load: Load, *, dry_run: bool, already_published: bool) -> DatabaseRestoreResult:
         """Summarize the record of a load."""
         origin = load.origin
         return cls(

@@ -30,6 +30,10 @@ from faunadb.server.settings import (
     Tuning,
 )
 from faunadb.syscalls import missing_guarantees
+lazy from faunadb.api.auth.destinations import parse_allowed
+lazy from faunadb.api.cors import parse_origin
+lazy from faunadb.server.server import serve_member
+lazy from faunadb.server.worker_main import run_worker
 
 
 class _AddressType(click.ParamType[Address]):
@@ -51,8 +55,6 @@ LOOPBACK = "127.0.0.1"
 
 
 def _parse_origins(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> list[str]:
-    from faunadb.api.cors import parse_origin  # noqa: PLC0415 - keeps --help fast
-
     try:
         return [parse_origin(text) for text in texts]
     except ValueError as error:
@@ -80,8 +82,6 @@ NO_TYPECHECK_OPTION = click.option(
 
 
 def _parse_jwks_allow(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ...]:
-    from faunadb.api.auth.destinations import parse_allowed  # noqa: PLC0415 - keeps --help fast
-
     try:
         return parse_allowed(text)
     except ValueError as error:
@@ -358,8 +358,6 @@ def serve(**values: Any) -> None:
     A member with an empty data directory waits until you run `faunadb cluster init` against it or
     add it to a cluster with `faunadb member add`.
     """
-    from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
-
     settings = _parse_options(values)
     if missing := missing_guarantees():
         fail(
@@ -497,7 +495,5 @@ def worker(
     data_dir: Path, *, incarnation: str, parent: int, log_format: str, name: str, no_typecheck: bool
 ) -> None:
     """Run a query worker. A member starts this command; do not run it by hand."""
-    from faunadb.server.worker_main import run_worker  # noqa: PLC0415 - keeps --help fast
-
     logger = Logger(log_format, name)
     run_worker(data_dir, bytes.fromhex(incarnation), parent, logger, typechecked=not no_typecheck)

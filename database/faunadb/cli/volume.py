@@ -12,6 +12,7 @@ from faunadb.cli.groups import Group
 from faunadb.cli.output import ProgressLine, json_only_option, output_option, show_result, size_text
 from faunadb.cli.program import run_program
 from faunadb.server.process.exit_codes import fail, finish
+lazy from faunadb.cli import inspect_data
 
 POLL_S = 0.25
 
@@ -34,8 +35,6 @@ def inspect(data_dir: Path, *, summary: bool) -> None:
 
     Prints the identity, log range, configuration and checkpoint as JSON. DATA_DIR is not modified.
     """
-    from faunadb.cli import inspect_data  # noqa: PLC0415 - keeps --help fast
-
     describe = inspect_data.summarize_directory if summary else inspect_data.inspect_directory
     run_program(lambda: (finish if summary else print_json)(describe(data_dir)))
 

@@ -146,19 +146,19 @@ class LmdbEngine:
             raise Corrupt("state", f"{self.path} has {size} bytes, expected {size_min}")
         self._size_min = size
 
-    def read(self) -> "LmdbReader":
+    def read(self) -> LmdbReader:
         self._check_size()
         return LmdbReader(self._env, self._file, self._faults)
 
-    def read_in_bulk(self) -> "LmdbBulkReader":
+    def read_in_bulk(self) -> LmdbBulkReader:
         self._check_size()
         return LmdbBulkReader(self._env, self._file, direct=None)
 
-    def read_for_scrub(self) -> "LmdbBulkReader":
+    def read_for_scrub(self) -> LmdbBulkReader:
         self._check_size()
         return LmdbBulkReader(self._env, self._file, self._direct)
 
-    def write(self) -> "LmdbWriter":
+    def write(self) -> LmdbWriter:
         self._check_size()
         return LmdbWriter(self, self._env)
 
@@ -174,7 +174,7 @@ class LmdbEngine:
         self.force_sync()  # The kernel drops only clean pages.
         self._file.drop_cache(0, 0)  # length 0 means the entire file
 
-    def pin(self) -> "LmdbPin":
+    def pin(self) -> LmdbPin:
         self._check_size()
         status = os.fstat(self._file.fd)
         head = self._file.pread(META_PAGES * int(self._env.stat()["psize"]), 0)

@@ -440,7 +440,7 @@ def limit_dirty_pages(txn: Any) -> None:
             (address,) = read(_BINDING, id(txn))
             number, dirty_list, room = read(_TRANSACTION, address)
             (dirty_count,) = read(_LIST_LENGTH, dirty_list)
-    except (OSError, OverflowError, struct.error):
+    except OSError, OverflowError, struct.error:
         return
     if number == txn.id() and room + dirty_count == _BUILT_IN_DIRTY_PAGES_MAX:
         field = ctypes.c_uint32.from_address(address + _TRANSACTION.size - 4)

@@ -11,7 +11,6 @@ fields up to the checksum must be the same in all versions.
 
 import struct
 from contextlib import closing
-from typing import TypeVar
 
 import msgspec
 from crc32c import crc32c
@@ -26,8 +25,6 @@ _COPY_ALIGNMENT_BYTES = 4096  # the two copies of a redundant marker share no di
 MARKER_BYTES_MAX = 1024 * 1024
 TWIN_GROWTH_BYTES = 128 * 1024  # by which a file with a twin can grow on a full volume
 
-T = TypeVar("T", bound=msgspec.Struct)
-
 
 def encode_marker(magic: bytes, value: msgspec.Struct) -> bytes:
     """Return the contents of a marker file that holds `value`."""
@@ -36,7 +33,7 @@ def encode_marker(magic: bytes, value: msgspec.Struct) -> bytes:
     return head + _CRC.pack(crc32c(body, crc32c(head))) + body
 
 
-def decode_marker(magic: bytes, type_: type[T], block: bytes) -> T:
+def decode_marker[T: msgspec.Struct](magic: bytes, type_: type[T], block: bytes) -> T:
     """Decode a marker file. Raises `Malformed` if it is invalid, or `UnsupportedFormat`."""
     start = _HEAD.size + _CRC.size
     if len(block) < start:
@@ -63,7 +60,7 @@ def encode_redundant_marker(magic: bytes, value: msgspec.Struct) -> bytes:
     return block + bytes(-len(block) % _COPY_ALIGNMENT_BYTES) + block
 
 
-def decode_redundant_marker(magic: bytes, type_: type[T], block: bytes) -> T:
+def decode_redundant_marker[T: msgspec.Struct](magic: bytes, type_: type[T], block: bytes) -> T:
     """Decode the first intact copy of a marker. Raises like `decode_marker` if there is none."""
     failure = Malformed("file is truncated")
     for at in range(0, len(block) - _HEAD.size, _COPY_ALIGNMENT_BYTES):
@@ -87,11 +84,13 @@ def read_small_file(files: Files, path: str) -> bytes:
         file.close()
 
 
-def read_volatile(files: Files, path: str, magic: bytes, type_: type[T]) -> T | None:
+def read_volatile[T: msgspec.Struct](
+    files: Files, path: str, magic: bytes, type_: type[T]
+) -> T | None:
     """Return what `overwrite_volatile` has written, or None if the file is missing or invalid."""
     try:
         return decode_marker(magic, type_, read_small_file(files, path))
-    except (OSError, Malformed, UnsupportedFormat):
+    except OSError, Malformed, UnsupportedFormat:
         return None
 
 

@@ -358,7 +358,7 @@ def written_pairs_count(data: bytes | memoryview) -> int:
     """
     try:
         return _count_writes(data[1:])
-    except (msgspec.DecodeError, IndexError, RecursionError):
+    except msgspec.DecodeError, IndexError, RecursionError:
         return 0  # The state machine reports it.
 
 

@@ -41,7 +41,7 @@ class Holder(msgspec.Struct, frozen=True):
     incarnation: int
     salt: Label
 
-    def rebuilds(self, other: "Holder") -> bool:
+    def rebuilds(self, other: Holder) -> bool:
         """Return whether this is a later incarnation of the same cluster in the same site."""
         is_same_site = (self.name, self.cluster_id) == (other.name, other.cluster_id)
         return is_same_site and self.incarnation > other.incarnation
@@ -79,7 +79,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     def is_held(self, holder: Holder, epoch: int) -> bool:
         return self.state == "Held" and self.is_of(holder) and self.epoch == epoch
 
-    def with_lease(self, lease_s: int) -> "Record":
+    def with_lease(self, lease_s: int) -> Record:
         """Return the record with another lease. The wait stays, for the leases already granted."""
         return replace(self, lease_s=lease_s, wait_s=max(self.wait_s, _wait_s(lease_s)))
 

@@ -71,30 +71,30 @@ class ReferenceTo(msgspec.Struct, frozen=True, tag="reference"):
 
 
 class ArrayOf(msgspec.Struct, frozen=True, tag="array"):
-    item: "FieldType"
+    item: FieldType
 
 
 class TupleOf(msgspec.Struct, frozen=True, tag="tuple"):
-    items: "tuple[FieldType, ...]"
+    items: tuple[FieldType, ...]
 
 
 class ObjectOf(msgspec.Struct, frozen=True, tag="object"):
     """An object type. `rest` is the type of all other fields, or None if none are allowed."""
 
-    fields: "dict[str, FieldType]"
-    rest: "FieldType | None" = None
+    fields: dict[str, FieldType]
+    rest: FieldType | None = None
 
 
 class OneOf(msgspec.Struct, frozen=True, tag="one"):
     """A union type."""
 
-    members: "tuple[FieldType, ...]"
+    members: tuple[FieldType, ...]
 
 
 class AllOf(msgspec.Struct, frozen=True, tag="all"):
     """An intersection type."""
 
-    members: "tuple[FieldType, ...]"
+    members: tuple[FieldType, ...]
 
 
 FieldType = Scalar | Exactly | ReferenceTo | ArrayOf | TupleOf | ObjectOf | OneOf | AllOf

@@ -107,7 +107,7 @@ class Role(msgspec.Struct, frozen=True):
         """Whether the cluster is a standby because it found another primary in the record."""
         return not self.is_primary and [c.operation for c in self.history[-1:]] == ["Fence"]
 
-    def after(self, change: RoleChange, new_id: str, tenure: Tenure) -> "Role":
+    def after(self, change: RoleChange, new_id: str, tenure: Tenure) -> Role:
         """Return the role that results from `change`, and begins, continues or ends `tenure`."""
         return replace(
             self,
@@ -118,7 +118,7 @@ class Role(msgspec.Struct, frozen=True):
             **msgspec.structs.asdict(tenure),
         )
 
-    def with_fencing(self, fencing: Fencing, ts: int) -> "Role":
+    def with_fencing(self, fencing: Fencing, ts: int) -> Role:
         """Return a newer value of the same role, which has other fencing settings."""
         return replace(self, fencing=fencing, changed_us=max(ts, _next(self.changed_us)))
 

@@ -225,9 +225,9 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     ttl_days: int | None = None
     history_floor_us: int = 0  # History before this time is gone, despite `history_days`.
     migrations: tuple[StoredMigration, ...] = ()  # Applied to older versions on read, oldest first.
-    staged: "CollectionDefinition | None" = None
+    staged: CollectionDefinition | None = None
     document_ttls: bool = True  # If false, the type checker rejects writes to `ttl`.
-    declared: "CollectionDefinition | None" = None  # A staged one with all of its indexes.
+    declared: CollectionDefinition | None = None  # A staged one with all of its indexes.
     aggregates: tuple[IndexDefinition, ...] = ()  # One for each index that declares any.
 
     @cached_property
@@ -251,7 +251,7 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         declared = self.staged.declared if self.staged else None
         return () if declared is None else declared.constraints_added_to(self)
 
-    def constraints_added_to(self, before: "CollectionDefinition") -> tuple[IndexDefinition, ...]:
+    def constraints_added_to(self, before: CollectionDefinition) -> tuple[IndexDefinition, ...]:
         """Return the unique constraints that `before` lacks, or has with other entries.
 
         Such a constraint needs no build if `before` has an index on the same terms.

@@ -75,7 +75,7 @@ class Time(_Scalar):
         self._key = nanos
 
     @classmethod
-    def from_micros(cls, micros: int) -> "Time":
+    def from_micros(cls, micros: int) -> Time:
         return cls(micros * 1000)
 
     @property

@@ -26,7 +26,12 @@ RULES_VERSION = 3  # Increase it with any change to the words or to the entries 
 WORD_CHARS_MAX = 64  # A longer word is truncated.
 DEFAULT_LANGUAGE = "english"
 NO_LANGUAGE = "none"
-LANGUAGES = (*[name for name in Stemmer.algorithms() if "porter" not in name], NO_LANGUAGE)
+# The first two are variants. A member of 0.5.0 could not maintain an index with the other two.
+_NOT_OFFERED = {"porter", "dutch_porter", "earlymodernenglish", "ukrainian"}
+LANGUAGES = (*[name for name in Stemmer.algorithms() if name not in _NOT_OFFERED], NO_LANGUAGE)
+# The earliest version of the stemmer with the same stems, so that an upgrade rebuilds no index.
+# Version 3.2 changes only French words with an apostrophe, which no token has.
+_SAME_STEMS_SINCE = {"3.2.1": "3.1.0"}
 
 _NORMALIZED_CHARS_MAX = 4 * WORD_CHARS_MAX  # Normalization takes quadratic time.
 # Accents, and Hebrew and Arabic vowel marks.
@@ -69,7 +74,8 @@ class LocatedWord(NamedTuple):
 def analyzer_version(language: str) -> str:
     """Return the versions of everything that determines the words of a text in `language`."""
     version = f"rules {RULES_VERSION}, Unicode {unicode.VERSION}"
-    return version if language == NO_LANGUAGE else f"{version}, stemmer {Stemmer.version()}"
+    stemmer = _SAME_STEMS_SINCE.get(Stemmer.version(), Stemmer.version())
+    return version if language == NO_LANGUAGE else f"{version}, stemmer {stemmer}"
 
 
 def split_tokens(text: str) -> list[str]:

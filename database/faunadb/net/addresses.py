@@ -44,7 +44,7 @@ class PeerAddresses:
 
     async def candidates(
         self, member: MemberId, host: str, timeout_s: float
-    ) -> AsyncGenerator[str, None]:
+    ) -> AsyncGenerator[str]:
         """Yield the known addresses, and then the others that DNS returns within `timeout_s`.
 
         A `host` that is an IP address is the only candidate. Raises OSError if the lookup fails.

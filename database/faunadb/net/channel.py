@@ -75,13 +75,13 @@ class _ByteQueue:
 class ChannelHandler(Protocol):
     """Receives the events of a channel."""
 
-    def on_open(self, channel: "Channel") -> None: ...
+    def on_open(self, channel: Channel) -> None: ...
 
-    def on_frame(self, channel: "Channel", frame: Frame) -> None:
+    def on_frame(self, channel: Channel, frame: Frame) -> None:
         """Handle one frame. Raise `Malformed` to abort the connection."""
         ...
 
-    def on_close(self, channel: "Channel") -> None: ...
+    def on_close(self, channel: Channel) -> None: ...
 
 
 class Channel(asyncio.Protocol):

@@ -183,7 +183,7 @@ class RejectReason(StrEnum):
     OTHER = "other"  # Stands for every reason that a later version has added.
 
     @classmethod
-    def _missing_(cls, _value: object) -> "RejectReason":
+    def _missing_(cls, _value: object) -> RejectReason:
         return cls.OTHER
 
 

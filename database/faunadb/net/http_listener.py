@@ -67,7 +67,7 @@ class HttpListener:
             await listener.wait_closed()
         await self._runner.cleanup()
 
-    def _accept(self, on_authenticated: OnAuthenticated) -> "_Connection":
+    def _accept(self, on_authenticated: OnAuthenticated) -> _Connection:
         assert self._runner.server is not None
         return _Connection(self, self._runner.server(), on_authenticated)
 

@@ -16,6 +16,7 @@ import socket
 import ssl
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from faunadb.net.tls_transport import TlsPort, TlsTransport
 
@@ -35,7 +36,7 @@ ServerTls = ssl.SSLContext | Callable[[], ssl.SSLContext]
 class _Socket(socket.socket):
     """An accepted socket that reports when its transport has released it."""
 
-    def __init__(self, fileno: int, host: str, on_closed: "Callable[[_Socket], None]") -> None:
+    def __init__(self, fileno: int, host: str, on_closed: Callable[[_Socket], None]) -> None:
         super().__init__(fileno=fileno)
         self.host = host
         self._on_closed = on_closed
@@ -103,7 +104,9 @@ class Listener:
         found = await self._loop.getaddrinfo(
             host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
-        addresses = dict.fromkeys((family, address) for family, _, _, _, address in found)
+        addresses: dict[tuple[socket.AddressFamily, Any], None] = dict.fromkeys(
+            (family, address) for family, _, _, _, address in found
+        )
         for left, (family, address) in zip(range(len(addresses), 0, -1), addresses, strict=True):
             if self._listening:  # port 0 must select the same port for every address
                 address = (address[0], self._listening[0].getsockname()[1], *address[2:])  # noqa: PLW2901
@@ -144,7 +147,7 @@ class Listener:
         for _ in range(ACCEPT_BATCH):
             try:
                 accepted, address = listening.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError:  # the connection stays in the backlog, so polling would spin
                 self._loop.remove_reader(listening.fileno())

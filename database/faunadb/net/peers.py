@@ -358,18 +358,18 @@ class PeerNetwork(Peers):
             feature_level=self.handler.feature_level,
         )
 
-    def register_inbound(self, inbound: "_InboundLink") -> bool:
+    def register_inbound(self, inbound: _InboundLink) -> bool:
         """Track a new inbound link. Return False during shutdown."""
         if self._stopped.is_set():
             return False
         self._inbound.append(inbound)
         return True
 
-    def unregister_inbound(self, inbound: "_InboundLink") -> None:
+    def unregister_inbound(self, inbound: _InboundLink) -> None:
         if inbound in self._inbound:
             self._inbound.remove(inbound)
 
-    def inbound_links(self, member: MemberId) -> list["_InboundLink"]:
+    def inbound_links(self, member: MemberId) -> list[_InboundLink]:
         """Return the links that carry messages from `member`. The last has replaced the others."""
         return [inbound for inbound in self._inbound if inbound.member == member]
 

@@ -41,7 +41,7 @@ class BlockSource(Protocol):
 
     offer: bytes
 
-    def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
+    def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes]:
         """Yield the blocks that the receiver needs. Blocking reads must run off the event loop."""
         ...
 

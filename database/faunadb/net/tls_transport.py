@@ -42,7 +42,7 @@ class TlsPort:
         self.buffer = memoryview(bytearray(EXEMPT_PIECE_BYTES))
         self._hellos: dict[str, dict[TlsTransport, None]] = {}  # by remote host, oldest first
 
-    def begin_hello(self, transport: "TlsTransport") -> None:
+    def begin_hello(self, transport: TlsTransport) -> None:
         """Count an unfinished hello. At the limit, displace the oldest one of the busiest host."""
         if sum(map(len, self._hellos.values())) >= UNFINISHED_HELLOS_MAX:
             of_busiest_host = max(self._hellos.values(), key=len)
@@ -51,7 +51,7 @@ class TlsPort:
             oldest.abort()
         self._hellos.setdefault(transport.host, {})[transport] = None
 
-    def end_hello(self, transport: "TlsTransport") -> None:
+    def end_hello(self, transport: TlsTransport) -> None:
         of_host = self._hellos.get(transport.host, {})
         of_host.pop(transport, None)
         if not of_host:

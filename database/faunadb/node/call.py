@@ -24,7 +24,7 @@ _reply = attrgetter("reply")
 _NO_QUERY = Query(Fql(b""))
 
 
-def _reply_once(call: "Call", outcome: Outcome) -> None:
+def _reply_once(call: Call, outcome: Outcome) -> None:
     """End a call that has not reached the router, unless it has already ended."""
     reply = call.reply
     call.reply = None
@@ -54,12 +54,12 @@ class Call(msgspec.Struct, eq=False):
     query: Query = _NO_QUERY
     reply: Reply | None = None  # to the client; None once it has been called
     deadline_s: float = 0.0
-    on_done: "Callable[[Call, Any], None]" = _reply_once  # or `Router._on_done`
+    on_done: Callable[[Call, Any], None] = _reply_once  # or `Router._on_done`
     id: int = 0
     began_s: float = 0.0
     queued_s: float = 0.0  # before it was parsed; its timeout includes this time
-    successor: "Call | None" = None  # continues the work of this call, and is cancelled with it
-    first: "Call | None" = None  # the first attempt of a write that was sent again, until it ends
+    successor: Call | None = None  # continues the work of this call, and is cancelled with it
+    first: Call | None = None  # the first attempt of a write that was sent again, until it ends
     is_cancelled: bool = False
     is_cancelled_by_admin: bool = False
 
@@ -100,7 +100,7 @@ class Call(msgspec.Struct, eq=False):
             call = call.successor
         call.is_cancelled = True
 
-    def next_attempt(self) -> "Call":
+    def next_attempt(self) -> Call:
         """End this attempt, whose late result may no longer be true once the next is applied."""
         retry = Call(*_fields(self))
         retry.query = replace(self.query, attempt=self.query.attempt + 1)

@@ -12,7 +12,6 @@ because the member's later messages could not be trusted.
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar, TypeVarTuple
 
 from faunadb.errors import TooManyPending
 from faunadb.histogram import Histogram, RecentMaximum
@@ -21,9 +20,6 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.pipeline import Pipeline
 from faunadb.node.ticker import Ticker
 from faunadb.ports import Clock
-
-Arguments = TypeVarTuple("Arguments")
-T = TypeVar("T")
 
 # An event loop that uses this much CPU time between two ticks is woken for every tick. That costs
 # little in comparison, and lets `delays` record every long iteration.
@@ -83,7 +79,9 @@ class MemberDriver:
         else:
             self.act(self.member.router.submit, call)
 
-    def act(self, event: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
+    def act[*Arguments, T](
+        self, event: Callable[[*Arguments], T], *arguments: *Arguments
+    ) -> T | None:
         """Call `event` as part of the current batch. Every change to the member must use this.
 
         Returns the result of `event`. Does nothing once the driver has stopped.

@@ -57,7 +57,7 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     raw: bytes
 
     @classmethod
-    def make(cls, term: Term, index: Index, kind: EntryKind, payload: bytes) -> "Entry":
+    def make(cls, term: Term, index: Index, kind: EntryKind, payload: bytes) -> Entry:
         """Encode a new entry. The payload must not exceed `ENTRY_BYTES_MAX`."""
         assert len(payload) <= ENTRY_BYTES_MAX, "the payload exceeds ENTRY_BYTES_MAX"
         return cls(term, index, kind, ENTRY_HEADER.pack(len(payload), kind, term, index) + payload)
@@ -71,7 +71,7 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
         """True if this is only a placeholder for an entry whose bytes are on disk."""
         return not self.raw
 
-    def as_stub(self) -> "Entry":
+    def as_stub(self) -> Entry:
         """Return a copy without the encoded bytes, to save memory."""
         return Entry(self.term, self.index, self.kind, b"")
 

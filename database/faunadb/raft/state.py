@@ -160,7 +160,7 @@ class State:
     - `blocks` caches encoded entries for one step, as (bytes, last index) by first index.
     """
 
-    # Without slots, CPython 3.11 uses a slower attribute lookup for an object this large.
+    # Without slots, CPython uses a slower attribute lookup for an object this large.
     __slots__ = (  # noqa: RUF023 - in the order of `__init__`
         "config", "me", "nonce", "term", "vote", "leader", "log", "applied", "membership", "joined",
         "role", "now", "contact_at", "timer_reset_at", "timeout", "votes", "yielded_in_term",

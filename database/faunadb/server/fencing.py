@@ -10,7 +10,7 @@ error.
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -25,13 +25,13 @@ from faunadb.server.process.exit_codes import USAGE, fail
 from faunadb.server.process.log import Logger
 from faunadb.server.settings import FencingSettings
 from faunadb.server.time_keeper import current_boot_id
+lazy from faunadb.backup.stores.record_store import open_record_store
 
 if TYPE_CHECKING:
     from faunadb.backup.stores.record_store import RecordObjects
 
 LEASE_FILE = "LEASE"
 _MAGIC = b"FAUNALSE"
-T = TypeVar("T")
 
 
 class _SavedLease(msgspec.Struct, frozen=True, array_like=True):
@@ -43,9 +43,7 @@ class _SavedLease(msgspec.Struct, frozen=True, array_like=True):
 class ThreadedRecordStore:
     """Implements `ports.RecordStore`. `act` delivers a result to the member."""
 
-    def __init__(
-        self, objects: "RecordObjects", act: Callable[[Callable[[], None]], object]
-    ) -> None:
+    def __init__(self, objects: RecordObjects, act: Callable[[Callable[[], None]], object]) -> None:
         self._objects = objects
         self._act = act
 
@@ -64,7 +62,7 @@ class ThreadedRecordStore:
     def probe(self, group: str, done: Callable[[RecordProblem | None], None]) -> None:
         self._start(partial(self._objects.probe, group), done)
 
-    def _start(self, request: Callable[[], T], done: Callable[[T], None]) -> None:
+    def _start[T](self, request: Callable[[], T], done: Callable[[T], None]) -> None:
         future = asyncio.get_running_loop().run_in_executor(None, request)
         future.add_done_callback(lambda _: self._act(lambda: done(future.result())))
 
@@ -74,8 +72,6 @@ class FencingService:
 
     def __init__(self, settings: FencingSettings, logger: Logger) -> None:
         # The client library takes memory that members without fencing do not need.
-        from faunadb.backup.stores.record_store import open_record_store  # noqa: PLC0415
-
         self._site = settings.site
         self._logger = logger
         self._logged: tuple[str, bool, str, str] | None = None

@@ -88,7 +88,7 @@ class LoadSharing:
         """Record the report of another member. An invalid one is ignored."""
         try:
             report = _decoder.decode(body)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return
         self._reports[sender] = report.load, self._now_s()
         if report.wants_reply and not self._has_reported:

@@ -50,7 +50,7 @@ class PeerNotices:
         """Record an encoded notice. An invalid one is ignored."""
         try:
             notice = msgspec.msgpack.decode(body, type=Notice)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return
         self._removed[sender] = notice.removed
         if notice.generation >= self._newest.generation:

@@ -290,5 +290,5 @@ def _read_record(files: Files) -> _Recorded:
     """Return the record in the data directory, or an empty one if it is missing or unusable."""
     try:
         return decode_marker(_MAGIC, _Recorded, read_small_file(files, GENERATION_FILE))
-    except (OSError, Malformed):
+    except OSError, Malformed:
         return _Recorded(0)

@@ -107,7 +107,7 @@ def sleep_time_s(worker_cpu_s: float, member_cpu_s: float) -> float:
     return min(worker_cpu_s * _SLEEP_RATIO, member_cpu_s * _SLEEP_PER_MEMBER_CPU, _SLEEP_S_MAX)
 
 
-def _supervise(worker: "_Worker", thread: threading.Thread, parent: int) -> None:
+def _supervise(worker: _Worker, thread: threading.Thread, parent: int) -> None:
     """Prevent a long query from holding a read transaction or a shared CPU for too long."""
     usleep = ctypes.PyDLL(None).usleep  # PyDLL holds the GIL, so all threads pause
     own_s = time.process_time()

@@ -125,7 +125,7 @@ class FieldDecoder:
                 return list(columns)
         return [list(map(encode_value, column)) for column in self.all_columns(block)]
 
-    def _select(self) -> "_Selection":
+    def _select(self) -> _Selection:
         migrations = () if self._coll is None else self._coll.migrations
         fields = migrations_of_fields(self.names, migrations, self.meter.check_time)
         self._selection = _Selection(fields)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import compress, filterfalse, islice, repeat
 from operator import add
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Value
@@ -50,7 +50,6 @@ NEARBY_ROWS = 12  # The first block of such a scan, which shows whether it pays.
 NEARBY_PAUSE_BLOCKS = 4  # The blocks that are found by seeks after a scan has not paid.
 _pack_id, unpack_id = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
 Column = list[Value]
-T = TypeVar("T")
 
 
 class ByteCounter(Protocol):
@@ -64,7 +63,7 @@ def covered_values(block: Block, meter: Meter) -> list[list[Value]]:
     return found or [mvcc.decode_values(raw, mvcc.version_ts(key)) for key, raw in block]
 
 
-def _selected(column: list[T], places: Sequence[int]) -> list[T]:
+def _selected[T](column: list[T], places: Sequence[int]) -> list[T]:
     if type(places) is range:
         return column[places.start : places.stop]
     return list(map(column.__getitem__, places))
@@ -176,7 +175,7 @@ class DocumentLookup:
 
     def blocks(
         self, ids: Iterable[int], wanted: Callable[[], int]
-    ) -> Iterator["DocumentBlock | LookupBlock"]:
+    ) -> Iterator[DocumentBlock | LookupBlock]:
         rest = iter(ids)
         count = min(wanted(), FIRST_BLOCK_ROWS)
         while some := list(islice(rest, count)):

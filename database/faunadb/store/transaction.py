@@ -85,7 +85,7 @@ class QueryView(ReadView):
         found = self._buffer.visible(keys.document_prefix(database, coll, doc_id))
         return None if found is None else decode_without_data(found)
 
-    def database(self, number: int) -> "QueryView | None":
+    def database(self, number: int) -> QueryView | None:
         """Return a view of another database, or None if it or an ancestor has been deleted."""
         if number == self.schema.scope:
             return self
@@ -94,7 +94,7 @@ class QueryView(ReadView):
             return None
         return self._enter(number, tuple(map(decode_without_data, definitions)))
 
-    def child(self, name: str) -> "QueryView | None":
+    def child(self, name: str) -> QueryView | None:
         """Return a view of the direct child database `name`, or None if there is none."""
         (index,) = DATABASES.indexes
         for entry in self.scan_index(index, DATABASES.id, [name]):
@@ -107,7 +107,7 @@ class QueryView(ReadView):
             return self._enter(entry.id, (*self.ancestors, decode_without_data(found)))
         return None
 
-    def inspect(self, child: Document) -> "QueryView":
+    def inspect(self, child: Document) -> QueryView:
         """Return a view for reading a child database while the query stays in this one."""
         assert self._has_child(child.id), "the definition is that of another database"
         buffer = self._buffer.sharing_reads(child.id)
@@ -117,7 +117,7 @@ class QueryView(ReadView):
         """Yield the numbers of all databases below any database, including this query's writes."""
         return descendant_numbers(self._buffer, number)
 
-    def at(self, ts: int) -> "QueryView":
+    def at(self, ts: int) -> QueryView:
         """Return a view of this database at `ts` microseconds that uses the current schema."""
         return QueryView(
             self._buffer.reader,
@@ -128,7 +128,7 @@ class QueryView(ReadView):
             ancestors=self.ancestors,
         )
 
-    def with_schema_at(self, ts: int, known: Schema | None = None) -> "QueryView":
+    def with_schema_at(self, ts: int, known: Schema | None = None) -> QueryView:
         """Return a view like `at` that uses the schema of that time. The horizon is not checked.
 
         `known` is an earlier result's schema, which is used if it has the right version.
@@ -166,7 +166,7 @@ class QueryView(ReadView):
             lookups=lookups,
         )
 
-    def restore(self, saved: SavedView) -> "QueryView | None":
+    def restore(self, saved: SavedView) -> QueryView | None:
         """Return the saved view in this snapshot, or None if its schema differs.
 
         The caller must have checked its lookups. Its ranges join the read set unchecked.
@@ -190,7 +190,7 @@ class QueryView(ReadView):
 
     def _enter(
         self, number: int, ancestors: tuple[Document, ...], buffer: Buffer | None = None
-    ) -> "QueryView":
+    ) -> QueryView:
         assert self._schema_of is not None, "entering another database requires schema_of"
         view = QueryView(
             self._buffer.reader,

@@ -2,14 +2,12 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from faunadb.model.fencing import Record
 from faunadb.ports import RecordProblem, RecordRead
 
 UNREACHABLE: RecordProblem | None = RecordProblem("unreachable", "the store does not respond")
 Event = Callable[[], None]
-T = TypeVar("T")
 
 
 class RecordBucket:
@@ -68,7 +66,7 @@ class RecordLink:
     def probe(self, group: str, done: Callable[[RecordProblem | None], None]) -> None:  # noqa: ARG002
         self._request(lambda: self.probe_problem, UNREACHABLE, done)
 
-    def _request(self, work: Callable[[], T], failure: T, done: Callable[[T], None]) -> None:
+    def _request[T](self, work: Callable[[], T], failure: T, done: Callable[[T], None]) -> None:
         def finish(result: T) -> None:
             done(failure if self.is_cut else result)
 

@@ -19,7 +19,7 @@ import os
 import ssl
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 from urllib.parse import quote, urlsplit
 
 import aiohttp
@@ -47,8 +47,6 @@ CALLS_MAX = 48
 DATABASE_CALLS_MAX = 8
 DATABASE_CALLS_PER_NAMESPACE_MAX = 6
 _REJECTIONS = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH)
-
-T = TypeVar("T")
 
 
 class Address(msgspec.Struct, frozen=True):
@@ -225,11 +223,11 @@ def _describe_failure(error: Exception, url: str, timeout_s: float) -> str:
     return f"{what}; {policy_hint('the operator', urlsplit(url).port or 0)}"
 
 
-def decode(text: bytearray, shape: type[T]) -> T | None:
+def decode[T](text: bytearray, shape: type[T]) -> T | None:
     """Return a member's response as `shape`, or None if it is anything else."""
     try:
         return msgspec.json.decode(text, type=shape)
-    except (msgspec.DecodeError, RecursionError, UnicodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeError:
         return None
 
 

@@ -142,7 +142,7 @@ def _tls_context(trusted_pem: str, host: str) -> ssl.SSLContext | bool:
 
 class _Failure(msgspec.Struct):
     message: str = ""
-    constraint_failures: tuple["_Failure", ...] = ()
+    constraint_failures: tuple[_Failure, ...] = ()
 
 
 class _ErrorResponse(msgspec.Struct):

@@ -172,7 +172,7 @@ class Kube:
         try:
             path = _path(kind, namespace, name)
             text = await self._send("get", path) or await self._read_large(path)
-        except (Stale, InvalidName):  # no object can have an invalid name
+        except Stale, InvalidName:  # no object can have an invalid name
             return None
         return self._decode(text, kind, namespace)
 
@@ -400,7 +400,7 @@ async def connect(kubeconfig: str | None) -> ApiClient:
             else "not running in a pod; use --kubeconfig"
         )
         raise Refused(f"{problem}: {error}") from error
-    # By default, Python 3.13 rejects the CA of an old Kubernetes cluster, which kubectl accepts.
+    # By default, Python rejects the CA of an old Kubernetes cluster, which kubectl accepts.
     configuration.disable_strict_ssl_verification = True
     # With `trust_env`, every request would look for a proxy and a `.netrc` file in a thread.
     configuration.client_session_kwargs = {

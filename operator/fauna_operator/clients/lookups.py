@@ -73,7 +73,7 @@ async def active_restores(kube: KubernetesReader, namespace: str) -> list[Object
     """Return the unfinished FaunaRestores of a namespace."""
     try:
         items = await kube.find("FaunaRestore", namespace)
-    except (Stale, Refused):  # the CRD is not installed, or listing is forbidden
+    except Stale, Refused:  # the CRD is not installed, or listing is forbidden
         return []
     return [
         each for each in items if stored_status(each, RestoreStatus).phase not in TERMINAL_PHASES

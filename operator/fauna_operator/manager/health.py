@@ -85,7 +85,7 @@ class _Connection(asyncio.Protocol):
     `connections` maps all open connections to their remote hosts, oldest first.
     """
 
-    def __init__(self, inner: asyncio.Protocol, connections: "dict[_Connection, str]") -> None:
+    def __init__(self, inner: asyncio.Protocol, connections: dict[_Connection, str]) -> None:
         self._inner = inner
         self._connections = connections
         self._bytes_left = REQUEST_BYTES_MAX

@@ -69,12 +69,7 @@ async def run(settings: Settings) -> None:
         lister = Kube(client)
         try:
             while True:
-                # A task of its own, because a failed task group leaves its task marked as
-                # cancelled in Python 3.11.
-                async with asyncio.TaskGroup() as group:
-                    group.create_task(
-                        _run_term(settings, kube, lease, watchdog, metrics, lister=lister)
-                    )
+                await _run_term(settings, kube, lease, watchdog, metrics, lister=lister)
         except* ShutdownRequested:
             if lease.is_held:
                 await remove_finalizers_in_terminating_namespaces(

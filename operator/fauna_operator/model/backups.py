@@ -58,12 +58,12 @@ class Claim(msgspec.Struct, frozen=True):
     error: str = ""
 
     @classmethod
-    def from_metadata(cls, metadata: Mapping[str, Any]) -> "Claim | None":
+    def from_metadata(cls, metadata: Mapping[str, Any]) -> Claim | None:
         """Parse the annotation. Returns None if it is malformed or is for another name."""
         text = (metadata.get("annotations") or {}).get(names.RECORD, "")
         try:
             saved = msgspec.json.decode(text, type=_Annotation)
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             return None
         return saved.record if saved.name == metadata["name"] else None
 
@@ -79,7 +79,7 @@ def record_annotation(name: str, record: Record) -> str:
     return msgspec.json.encode(saved).decode()
 
 
-def with_pod_settings(record: Record, source: "Record | SourceCluster") -> Record:
+def with_pod_settings(record: Record, source: Record | SourceCluster) -> Record:
     """Return `record` with the fields that decide what its Jobs run taken from `source`."""
     return msgspec.structs.replace(
         record,
@@ -111,7 +111,7 @@ class Backup(msgspec.Struct, frozen=True):
     is_automatic: bool = False  # the operator has created it for the recovery time target
 
     @classmethod
-    def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
+    def from_resource(cls, resource: Mapping[str, Any]) -> Backup:
         """Parse a FaunaBackup. Raises `msgspec.ValidationError` if it does not match the CRD."""
         metadata = resource["metadata"]
         labels = metadata.get("labels") or {}

@@ -219,7 +219,7 @@ class Desired(msgspec.Struct, frozen=True):
         resource: Mapping[str, Any],
         default_image: str = DEFAULT_IMAGE,
         referents: Referents = NO_REFERENTS,
-    ) -> "Desired":
+    ) -> Desired:
         """Parse a FaunaCluster. Raises `msgspec.ValidationError` if it violates the CRD schema.
 
         A caller that uses `spec.image` must pass `OperatorPolicy.member_image` as `default_image`.
@@ -274,7 +274,7 @@ class Desired(msgspec.Struct, frozen=True):
             unresolved_source=problems.get("standby.source"),
         )
 
-    def with_default_image(self, default_image: str) -> "Desired":
+    def with_default_image(self, default_image: str) -> Desired:
         """Return the state that an operator with another default image would desire."""
         spec = _with_image(self.spec, self.given_image, default_image)
         return msgspec.structs.replace(self, spec=spec)

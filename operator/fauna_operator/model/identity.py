@@ -47,7 +47,7 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     # follows `Desired.accepted`, and the other copies follow the status.
     accepted: Annotated[Accepted | None, INTERNAL] = None
 
-    def with_role(self, role: ClusterRole | None) -> "ClusterIdentity":
+    def with_role(self, role: ClusterRole | None) -> ClusterIdentity:
         """Return a copy that records a role that a member has reported, if that is later."""
         known = self.cluster_role
         if role is None or not role.is_later_than(known):
@@ -58,11 +58,11 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
             role = msgspec.structs.replace(role, history=known.history, changed_us=later_us)
         return msgspec.structs.replace(self, cluster_role=role)
 
-    def with_member_ids(self, count: int) -> "ClusterIdentity":
+    def with_member_ids(self, count: int) -> ClusterIdentity:
         """Return a copy in which `count` more member IDs are allocated."""
         return msgspec.structs.replace(self, next_member_id=self.next_member_id + count)
 
-    def with_applied_restore(self, fingerprint: str) -> "ClusterIdentity":
+    def with_applied_restore(self, fingerprint: str) -> ClusterIdentity:
         """Return a copy that records a restore. An empty `fingerprint` records nothing."""
         applied = (*self.applied_restores, fingerprint) if fingerprint else self.applied_restores
         return msgspec.structs.replace(self, applied_restores=applied[-APPLIED_RESTORES_MAX:])

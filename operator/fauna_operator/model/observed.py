@@ -31,7 +31,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.model.placement import NodeAffinity, Toleration
 from fauna_operator.model.problems import Problem, Refusals
 from fauna_operator.model.restores import RestoreRequest
-from fauna_operator.model.results.jobs import Result, decode_result
+from fauna_operator.model.results.jobs import decode_result
 from fauna_operator.model.role_changes import RoleChange
 from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
@@ -101,7 +101,7 @@ class Job(msgspec.Struct, frozen=True):
         """The reason of `problem`, or None if there is none."""
         return self.problem.reason if self.problem is not None else None
 
-    def result(self, result_type: type[Result]) -> Result:
+    def result[Result: msgspec.Struct](self, result_type: type[Result]) -> Result:
         """Return the command's result. Raises `msgspec.ValidationError` if it is malformed."""
         return decode_result(self.output, result_type)
 
@@ -568,7 +568,7 @@ class Observed(msgspec.Struct, frozen=True):
         """The IDs of the members that report a damaged or deleted state, in ascending order."""
         return sorted(key for key, response in self.responses.items() if not response.has_state)
 
-    def without_stale_incarnations(self) -> "Observed":
+    def without_stale_incarnations(self) -> Observed:
         """Return a copy in which members of superseded incarnations count as unresponsive.
 
         An old member that reappears after a restore reports obsolete state, and may even be the

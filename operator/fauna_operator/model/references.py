@@ -10,7 +10,7 @@ otherwise start empty.
 """
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -24,8 +24,6 @@ from fauna_operator.model.enums import Reason
 
 STORE_KIND = "FaunaObjectStore"
 STORE_USERS = (("backup",), ("fencing",), ("standby", "source"))  # the blocks with a `storeRef`
-
-Block = TypeVar("Block", Backups, Fencing, StandbySource)
 
 
 class Referents(msgspec.Struct, frozen=True):
@@ -67,7 +65,9 @@ def resolve(
     """Return the spec with the stores of `STORE_USERS`, and the problems by a block's path."""
     problems = _problems(spec, stores)
 
-    def in_effect(path: str, block: Block | None, earlier: Mapping[str, Any]) -> Block | None:
+    def in_effect[Block: (Backups, Fencing, StandbySource)](
+        path: str, block: Block | None, earlier: Mapping[str, Any]
+    ) -> Block | None:
         if block is None or block.store_ref is None:
             return None
         if path not in problems:

@@ -86,7 +86,7 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     resource: Object
 
     @classmethod
-    def from_resource(cls, resource: Object) -> "RestoreRequest":
+    def from_resource(cls, resource: Object) -> RestoreRequest:
         """Parse a FaunaRestore. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
         return cls(

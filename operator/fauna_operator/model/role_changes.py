@@ -61,7 +61,7 @@ class RoleChange(msgspec.Struct, frozen=True):
     resource: Object
 
     @classmethod
-    def from_resource(cls, resource: Object) -> "RoleChange":
+    def from_resource(cls, resource: Object) -> RoleChange:
         """Parse a request. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         return cls(
             name=resource["metadata"]["name"],

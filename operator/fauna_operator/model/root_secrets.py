@@ -68,7 +68,7 @@ def parse_root_secrets(document: bytes) -> RootSecretSet | None:
     """Parse the operator's copy. Returns None if members would not accept it."""
     try:
         found = msgspec.json.decode(document, type=RootSecretSet)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
     usable = found.generation > 0 and 0 < len(found.secrets) <= PREVIOUS_MAX + 1
     return found if usable and not any(defect(each.secret) for each in found.secrets) else None

@@ -44,7 +44,7 @@ class Owner(msgspec.Struct, frozen=True):
     former_uids: tuple[str, ...] = ()
     withdrawal: Withdrawal | None = None
 
-    def transferred_to(self, uid: str) -> "Owner":
+    def transferred_to(self, uid: str) -> Owner:
         """Return the record with `uid` as the owner."""
         former = (self.uid, *(each for each in self.former_uids if each != uid))
         return Owner(self.namespace, uid, former[:FORMER_UIDS_MAX], self.withdrawal)

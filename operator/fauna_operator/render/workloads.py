@@ -35,7 +35,7 @@ class PodSettings(NamedTuple):
     pull_secrets: Sequence[str]
 
     @classmethod
-    def of_members(cls, spec: Spec) -> "PodSettings":
+    def of_members(cls, spec: Spec) -> PodSettings:
         """Return the settings of a cluster's members."""
         return cls(spec.image.reference, spec.image.pull_policy, spec.image.pull_secrets)
 

@@ -7,7 +7,7 @@ based on fresh reads. Callers must not modify the objects.
 import time
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 import msgspec
 
@@ -20,8 +20,6 @@ WATCHED_AGE_S_MAX = 900.0
 KEY_SECRETS_AGE_S_MAX = 60.0
 NAMESPACE_AGE_S_MAX = 300.0
 CACHED_BYTES_MAX = 4 * 1024 * 1024  # as JSON
-
-T = TypeVar("T")
 
 
 class _Entry(NamedTuple):
@@ -62,7 +60,7 @@ class ReadCache:
         age_s_max = KEY_SECRETS_AGE_S_MAX if kind == "Secret" else WATCHED_AGE_S_MAX
         return await self._cached(key, partial(self._kube.find, kind, namespace, labels), age_s_max)
 
-    async def _cached(
+    async def _cached[T](
         self, key: tuple[str, str, Hashable], read: Callable[[], Awaitable[T]], age_s_max: float
     ) -> T:
         changes = self._changes.kind_count(*key[:2])

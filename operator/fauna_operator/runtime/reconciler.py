@@ -10,7 +10,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from fauna_operator.clients.kube import Kubernetes, KubernetesReader
 from fauna_operator.errors import OperatorError, Refused, TooLarge, WebhookDown, WriteTimedOut
@@ -30,8 +29,6 @@ from fauna_operator.runtime.refusals import RefusalLog
 from fauna_operator.runtime.writer import ResourceWriter
 
 BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
-
-Step = TypeVar("Step")
 
 
 def backoff_s(retries: int) -> float:
@@ -128,7 +125,7 @@ class Reconciler(ABC):
             entries = [{**entry, **observed} for entry in stored_conditions(writer.status)]
             await writer.set_status({**writer.status, **observed, "conditions": entries})
 
-    async def _perform_all(
+    async def _perform_all[Step](
         self,
         actions: Iterable[Step],
         perform: Callable[[Step], Awaitable[None]],

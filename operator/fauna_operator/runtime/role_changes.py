@@ -15,7 +15,7 @@ async def read_role_changes(kube: KubernetesReader, desired: Desired) -> tuple[R
     """Return the cluster's requests that their controller has admitted and that have not ended."""
     try:
         items = await kube.find(KIND, desired.namespace)
-    except (Refused, Stale):  # the CRD is not installed, or RBAC denies access
+    except Refused, Stale:  # the CRD is not installed, or RBAC denies access
         # An API server that is starting up also denies requests briefly. An empty result would
         # then hide a request that may have promoted the cluster.
         if desired.spec.standby_source is not None:

@@ -104,7 +104,6 @@ class ReconcileLoop:
             self._reconciler.on_error(Blocked(Reason.RECONCILE_FAILED, f"{error_type}: {error}"))
         self._reconciler.record_duration(time.monotonic() - started_s, error_type)
         if error_type:
-            _clear_pending_cancellation()
             self._failures += 1
             return backoff_s(self._failures)
         self._failures = 0
@@ -124,18 +123,6 @@ class ReconcileLoop:
 
 def _describe(item: Object) -> str:
     return f"{item['kind']} {item['metadata'].get('namespace')}/{item['metadata']['name']}"
-
-
-def _clear_pending_cancellation() -> None:
-    """Clear the cancellation request that a failed task group leaves on the current task.
-
-    Python 3.11 cancels the task that waits for a failing group and does not undo that. The next
-    timeout in the same task would then end the task silently. This is fixed in Python 3.13
-    (gh-125859).
-    """
-    task = asyncio.current_task()
-    while task is not None and task.cancelling():
-        task.uncancel()
 
 
 class WorkQueue:

@@ -55,7 +55,7 @@ class ResourceWriter:
         self._policy = policy
         self.resource = resource
 
-    def for_resource(self, resource: Object) -> "ResourceWriter":
+    def for_resource(self, resource: Object) -> ResourceWriter:
         """Return a writer for another resource."""
         return ResourceWriter(self._kube, self._policy, resource)
 

@@ -50,7 +50,7 @@ class _Side:
     path: str
 
     @classmethod
-    def read(cls, kubectl: Kubectl, database: Object, reference: str) -> "_Side":
+    def read(cls, kubectl: Kubectl, database: Object, reference: str) -> _Side:
         own = database["metadata"]["namespace"]
         path = database["spec"]["name"]
         shared = DatabaseClusterRef(reference).shared
@@ -142,7 +142,7 @@ class _Move:
     backups: Manifest
 
     @classmethod
-    def prepare(cls, kubectl: Kubectl, database: Object, to: str, store: str) -> "_Move":
+    def prepare(cls, kubectl: Kubectl, database: Object, to: str, store: str) -> _Move:
         source = _Side.read(kubectl, database, database["status"]["cluster"])
         target = _Side.read(kubectl, database, to)
         if not cluster_spec(source.cluster).backup.archive.enabled:

@@ -17,6 +17,7 @@ from fauna_plugin import output
 from fauna_plugin.kubectl import Kubectl, Refused
 from faunadb.cli.groups import examples
 from faunadb.cli.output import aligned, output_option, show_result
+lazy from fauna_plugin.preview import Preview
 
 if TYPE_CHECKING:
     from fauna_operator.controllers.cluster.forecast.summary import Forecast
@@ -49,8 +50,6 @@ def plan(kubectl: Kubectl, file: str, *, server_side: bool, fail_on_pause: bool)
     the fault tolerance, and whether writes would pause. Exits with 1 if the API server rejects the
     manifest, and with 3 if a step would be refused or could not be scheduled.
     """
-    from fauna_plugin.preview import Preview  # noqa: PLC0415 - the other commands start faster
-
     items = _applied(kubectl, file, server_side=server_side)
     clusters = [each for each in items if each["kind"] == names.KIND]
     stores = [each for each in items if each["kind"] == STORE_KIND]
@@ -78,7 +77,7 @@ def _applied(kubectl: Kubectl, file: str, *, server_side: bool) -> list[Object]:
     return list(found["items"]) if found["kind"] == "List" else [found]
 
 
-def _lines(forecast: "Forecast") -> Iterator[str]:
+def _lines(forecast: Forecast) -> Iterator[str]:
     is_idle = not (forecast.members or forecast.volumes)
     verdict = "changes no member and no volume" if is_idle else "would complete"
     verdict = "would NOT complete" if forecast.problems else verdict
@@ -95,7 +94,7 @@ def _lines(forecast: "Forecast") -> Iterator[str]:
         yield from output.block(title, [f"{each.reason}: {each.message}" for each in findings])
 
 
-def _effects(forecast: "Forecast") -> Iterator[tuple[str, str]]:
+def _effects(forecast: Forecast) -> Iterator[tuple[str, str]]:
     if forecast.copies:
         size = f" of up to {math.ceil(forecast.copy_bytes / 2**20)} MiB" * bool(forecast.copy_bytes)
         yield (

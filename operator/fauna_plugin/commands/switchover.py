@@ -111,13 +111,13 @@ class _Site:
         namespace = self.cluster["metadata"]["namespace"]
         return f"kubectl fauna{context} -n {namespace} {verb} {self.name}"
 
-    def follows(self, source: "_Site") -> bool:
+    def follows(self, source: _Site) -> bool:
         """Return whether this is a standby of the current incarnation of `source`."""
         status = source.status
         folder = f"{status.get('clusterID')}/log/{status.get('incarnation', 0):010d}-"
         return self.role.standby is not None and folder in self.role.standby.archive
 
-    def was_demoted_for(self, successor: "_Site") -> bool:
+    def was_demoted_for(self, successor: _Site) -> bool:
         """Return whether the last change of role was the first half of a switchover."""
         code = last_change_code(self.cluster)
         return is_standby(self.cluster) and any(

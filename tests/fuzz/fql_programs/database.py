@@ -62,7 +62,7 @@ class Database:
             return None
         try:
             return self._run(query, Budget(STEPS_MAX, deep=True))
-        except (OverBudget, InvalidRequest):
+        except OverBudget, InvalidRequest:
             return None
 
     @leaves_nothing_behind()
@@ -144,7 +144,7 @@ class Database:
             query = Query(FeedRequest(token, PAGES_MAX))
             try:
                 msgspec.json.decode(self._engine.execute(query, view, budget)[0].data)
-            except (OverBudget, InvalidRequest):
+            except OverBudget, InvalidRequest:
                 return
 
     def _view(self, reader: Any, ts: int) -> QueryView:

@@ -1,4 +1,4 @@
-"""The wheel, installed and used by an ordinary user on conda-forge's newest supported Python."""
+"""The wheel, installed and used by an ordinary user on conda-forge's Python."""
 
 import os
 import re
@@ -21,7 +21,7 @@ from support.process.interpreters import INSTALL_S_MAX, LIKE_MACOS
 
 pytestmark = [
     pytest.mark.process,
-    pytest.mark.skipif(not shutil.which("micromamba"), reason="needs micromamba, for Python 3.14"),
+    pytest.mark.skipif(not shutil.which("micromamba"), reason="needs micromamba, for Python 3.15"),
 ]
 NOBODY = 65534
 USER = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.geteuid() == 0 else {}
@@ -59,7 +59,7 @@ def home() -> Iterator[Path]:
         os.chown(home, USER.get("user", -1), -1)
         channel = "--override-channels", "--channel=conda-forge"
         for command in (
-            ("micromamba", "create", "-qy", *channel, "--prefix", home / "python", "python=3.14"),
+            ("micromamba", "create", "-qy", *channel, "--prefix", home / "python", "python=3.15"),
             (sys.executable, "-m", "hatchling", "build", "--target=wheel", "--directory", home),
         ):
             subprocess.run(command, cwd=ROOT, check=True, timeout=INSTALL_S_MAX)
@@ -91,7 +91,7 @@ def test_isolated_tool_works_beside_another_package_named_faunadb(home: Path) ->
     [install] = re.findall(r"^uv tool install .*", page, re.MULTILINE)
     shutil.copy(Path(sys.executable).with_name("uv"), home / "venv/bin")
     run(home, "python/bin/python -m venv --without-pip application")
-    [packages] = home.glob("application/lib/python3.14/site-packages")
+    [packages] = home.glob("application/lib/python3.15/site-packages")
     (packages / "faunadb.py").write_text("raise SystemExit('the driver was imported')")
 
     with pytest.MonkeyPatch.context() as patch:

@@ -75,10 +75,8 @@ def test_folder_installs_with_npm_alone(project: Path, tmp_path: Path, options) 
     source, application = tmp_path / "checkout/client", tmp_path / "application"
     shutil.copytree(CLIENT, source, ignore=shutil.ignore_patterns("dist"))
     application.mkdir()
-    for name, program in zip(
-        ("node", "npm"), NPM, strict=True
-    ):  # The wheel's `bin/npm` is no link.
-        (tmp_path / name).symlink_to(program)
+    for name in ("node", "npm"):
+        (tmp_path / name).symlink_to(shutil.which(name))
     command = ("install", "--no-audit", "--prefix", "application", *options, "./checkout/client")
 
     run(tmp_path, *NPM, *command, environment={"PATH": f"{tmp_path}:{os.defpath}"})

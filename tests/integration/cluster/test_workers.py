@@ -110,7 +110,7 @@ class Pool:
 
     def submit(
         self, text: str, *, ts: int = 2**62, seconds: float = DEADLINE_S, **fields: Any
-    ) -> "asyncio.Future[QueryResponse | FaunaError]":
+    ) -> asyncio.Future[QueryResponse | FaunaError]:
         future: asyncio.Future[QueryResponse | FaunaError] = (
             asyncio.get_running_loop().create_future()
         )

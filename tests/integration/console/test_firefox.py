@@ -11,7 +11,7 @@ from support.process.javascript import npm_package, run_script
 
 FIREFOX = "/usr/bin/firefox-esr"
 PACKAGES = {FIREFOX: "firefox-esr"}
-PUPPETEER = npm_package("puppeteer", "puppeteer-core", "24.23.0")
+PUPPETEER = npm_package("puppeteer", "puppeteer-core", "26.3.0")
 TOUR = Path(__file__).with_name("firefox_tour.cjs")
 
 pytestmark = [

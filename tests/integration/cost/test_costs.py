@@ -4,15 +4,12 @@ With REWRITE=1 and REASON set, the file is updated first. `make costs` does that
 """
 
 import os
-import shutil
-import sys
 from pathlib import Path
 
 import pytest
 
 from support.cost.baseline import (
     HOW_TO_UPDATE,
-    PYTHON,
     Baseline,
     describe_change,
     read_baseline,
@@ -21,7 +18,6 @@ from support.cost.baseline import (
     write_baseline,
 )
 from support.cost.measurement import Profile, measure
-from support.process.interpreters import development_environment, installation_path
 from support.process.markers import needs_compiler
 
 pytestmark = pytest.mark.process
@@ -36,31 +32,17 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def python(folder: Path) -> Path:
-    """The version of Python whose bytecodes are recorded, whichever one runs the tests."""
-    python = Path(sys.executable)
-    if COSTS.exists() and (recorded := read_baseline(COSTS).python) != PYTHON:
-        if not (found := shutil.which(f"python{recorded}")):
-            stop = pytest.fail if REWRITE else pytest.skip
-            stop(f"needs python{recorded} on the PATH, whose bytecodes {COSTS.name} counts")
-        python = development_environment(Path(found), folder / "venv")
-    if not (installation_path(python, "include") / "Python.h").exists():
-        pytest.skip("needs the C headers of Python, which Debian has in python3-dev")
-    return python
-
-
-@pytest.fixture(scope="module")
-def profiles(python: Path, folder: Path) -> dict[str, Profile]:
+def profiles(folder: Path) -> dict[str, Profile]:
     if REWRITE and not os.environ.get("REASON"):
         pytest.fail(f"REASON is not set. {HOW_TO_UPDATE}")
-    return measure(python, folder)
+    return measure(folder)
 
 
 @needs_compiler
 @pytest.mark.gate
 def test_each_operation_costs_what_is_recorded(profiles: dict[str, Profile]) -> None:
     if REWRITE:
-        old = read_baseline(COSTS) if COSTS.exists() else Baseline(PYTHON, {})
+        old = read_baseline(COSTS) if COSTS.exists() else Baseline({})
         write_baseline(COSTS, updated(old, profiles, os.environ["REASON"]))
     recorded = read_baseline(COSTS).operations
 
@@ -75,11 +57,11 @@ def test_each_operation_costs_what_is_recorded(profiles: dict[str, Profile]) -> 
 
 
 def test_planted_slowdown_of_five_percent_is_reported(
-    profiles: dict[str, Profile], python: Path, folder: Path
+    profiles: dict[str, Profile], folder: Path
 ) -> None:
     before = summarize(profiles["read by ID"])
 
-    slower = measure(python, folder, round(0.05 * before.counts["bytecodes"]))["read by ID"]
+    slower = measure(folder, round(0.05 * before.counts["bytecodes"]))["read by ID"]
 
     ratio = summarize(slower).counts["bytecodes"] / before.counts["bytecodes"]
     assert ratio == pytest.approx(1.05, abs=0.005)

@@ -63,7 +63,7 @@ class User:
             changes = (event for event in events if event["type"] != "status")
             return [event.get("data", event) for event in islice(changes, OWN)]
 
-    def cpu_s(self, read: Callable[["User"], list[str]]) -> float:
+    def cpu_s(self, read: Callable[[User], list[str]]) -> float:
         """Return the CPU time that the member spends on `REQUESTS` reads."""
         before_s = tree_cpu_time_s(self._member.pid)
         for _ in range(REQUESTS):
@@ -79,7 +79,7 @@ class User:
         (response,) = self._lines("/query/1", query=text)
         return response["data"]
 
-    def _lines(self, path: str, **body: Any) -> Generator[Any, None, None]:
+    def _lines(self, path: str, **body: Any) -> Generator[Any]:
         address = self._member.address
         connection = http.client.HTTPConnection(address.host, address.client_port, TIMEOUT_S)
         headers = {"authorization": f"Bearer {self._secret}", "x-format": "simple"}

@@ -110,7 +110,7 @@ def test_missing_fsyncs_are_detected(
     for crash in crashes(msgspec.structs.replace(recording, events=events), Random(SEED), 100):
         try:
             check_recovery(crash, tmpfs_dir / "data")
-        except (AssertionError, Corrupt):
+        except AssertionError, Corrupt:
             failures += 1
 
     assert failures

@@ -143,7 +143,7 @@ def test_missing_file_fsyncs_are_detected(recorded: RecordedCluster, tmpfs_dir: 
             checker.check(
                 {n: recover(tree, tmpfs_dir / f"{n}") for n, tree in trees.items()}, acknowledged
             )
-        except (AssertionError, Corrupt):
+        except AssertionError, Corrupt:
             found += 1
 
     assert found

@@ -57,7 +57,7 @@ class Outcome(NamedTuple):
     writes: Any
     warnings: int
 
-    def is_louder_than(self, original: "Outcome") -> bool:
+    def is_louder_than(self, original: Outcome) -> bool:
         return self.status != 200 or self.warnings > original.warnings
 
 

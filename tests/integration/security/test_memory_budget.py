@@ -145,7 +145,7 @@ class Target:
     victim: str
     peak_bytes: list[int] = field(default_factory=lambda: [0, 0, 0])
 
-    def requests(self, count: int, text: str, unread_s: float = 0.0) -> list["Request"]:
+    def requests(self, count: int, text: str, unread_s: float = 0.0) -> list[Request]:
         """Return `count` requests for each member, from all hostile tenants."""
         return [
             partial(post, member, self.secrets[n % len(self.secrets)], text, unread_s=unread_s)

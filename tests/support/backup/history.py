@@ -56,7 +56,7 @@ class History:
     def salt(self) -> str:
         return hashlib.sha256(f"{self.cluster}{self.incarnation}".encode()).hexdigest()[:32]
 
-    def write(self, *minutes: float) -> "History":
+    def write(self, *minutes: float) -> History:
         """Commit one transaction at each of these times."""
         for ts in map(minute, minutes):
             key = keys.document_prefix(0, COLLECTION, len(self.log)) + keys.suffix(ts)
@@ -65,7 +65,7 @@ class History:
             self.log.append(LogEntry(1, len(self.log) + 1, DATA, memoryview(payload)))
         return self
 
-    def change_role(self, role: Role) -> "History":
+    def change_role(self, role: Role) -> History:
         """Commit the change that led to `role`, and record it as the archiver would."""
         ts, state_hash = role.changed_us, apply_log(MemoryKeyValue(), self.log).state_hash
         entry = Promote(ts, role, state_hash) if role.is_primary else Demote(ts, role)
@@ -122,7 +122,7 @@ class History:
         self.objects.put(f"{folder}/{READ_POINT}", encode_read_point(record))
         return f"{folder}/{READ_POINT}"
 
-    def restored_to(self, index: int) -> "History":
+    def restored_to(self, index: int) -> History:
         """Return the next incarnation, which an in-place restore to `index` starts."""
         return History(
             self.objects, self.cluster, self.cluster_id, self.incarnation + 1, self.log[:index]

@@ -1,7 +1,6 @@
 """The recorded costs of the operations, and their comparison with a new measurement."""
 
 import re
-import sys
 from collections import defaultdict
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,7 +11,6 @@ import yaml
 from support.cost.measurement import Profile
 
 TOLERANCE = 0.03
-PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 HOW_TO_UPDATE = (
     "If the change is intended, run `make costs REASON='why the cost has changed'` and commit the "
     "result. A fall must be recorded too, so that a later change cannot use it up."
@@ -34,9 +32,8 @@ class Cost(msgspec.Struct):
 
 
 class Baseline(msgspec.Struct):
-    """The recorded costs by operation, and the version of Python for which they hold."""
+    """The recorded costs by operation."""
 
-    python: str
     operations: dict[str, Cost]
 
 
@@ -75,7 +72,7 @@ def updated(baseline: Baseline, profiles: Mapping[str, Profile], reason: str) ->
     for name, profile in profiles.items():
         old, new = baseline.operations.get(name), summarize(profile, reason)
         operations[name] = old if old and not _changed_kinds(old, new) else new
-    return Baseline(baseline.python, operations)
+    return Baseline(operations)
 
 
 def describe_change(old: Cost, profile: Profile) -> str:

@@ -75,14 +75,14 @@ static void hook_allocator(PyMemAllocatorDomain domain, PyMemAllocatorEx *real) 
 static struct counter *counter_of(PyFrameObject *frame) {
     PyCodeObject *code = PyFrame_GetCode(frame);
     void *counter;
-    _PyCode_GetExtra((PyObject *)code, code_slot, &counter);
+    PyUnstable_Code_GetExtra((PyObject *)code, code_slot, &counter);
     if (!counter) {
         char name[NAME_BYTES];
         const char *path = PyUnicode_AsUTF8(code->co_filename);
         size_t excess = strlen(path) > 110 ? strlen(path) - 110 : 0;
         snprintf(name, sizeof name, "%s %s:%s", strstr(path, FAKES) ? "requests" : "bytecodes",
                  path + excess, PyUnicode_AsUTF8(code->co_qualname));
-        _PyCode_SetExtra((PyObject *)code, code_slot, counter = new_counter(name));
+        PyUnstable_Code_SetExtra((PyObject *)code, code_slot, counter = new_counter(name));
         snprintf(new_counter("")->name, NAME_BYTES, "allocated_bytes%s", strchr(name, ' '));
     }
     Py_DECREF(code);
@@ -130,7 +130,7 @@ void measure_process(void) {
     static PyMemAllocatorEx memory, objects;
     hook_allocator(PYMEM_DOMAIN_MEM, &memory);
     hook_allocator(PYMEM_DOMAIN_OBJ, &objects);
-    code_slot = _PyEval_RequestCodeExtraIndex(NULL);
+    code_slot = PyUnstable_Eval_RequestCodeExtraIndex(NULL);
     trace_opcodes = PyUnicode_InternFromString("f_trace_opcodes");
     trace_lines = PyUnicode_InternFromString("f_trace_lines");
     is_measured = 1;

@@ -163,8 +163,19 @@ int pthread_create(pthread_t *id, const pthread_attr_t *attributes, void *(*func
                    void *argument) {
     if (!self) return REAL(pthread_create)(id, attributes, function, argument);
     struct start *start = malloc(sizeof *start);
-    *start = (struct start){function, argument, add_thread(pid)};
-    return REAL(pthread_create)(id, attributes, run_thread, start);
+    struct thread *thread = add_thread(pid);
+    *start = (struct start){function, argument, thread};
+    int error = REAL(pthread_create)(id, attributes, run_thread, start);
+    thread->id = *id;
+    return error;
+}
+
+int pthread_join(pthread_t id, void **result) {
+    for (int index = 0; self && index < shared->threads_count; index++) {
+        struct thread *thread = &shared->threads[index];
+        if (thread->pid == pid && thread->id == id) WAIT(!thread->pid, NEVER, NULL, 1);
+    }
+    return REAL(pthread_join)(id, result);
 }
 
 /* Python's locks and queues are semaphores. */
@@ -188,6 +199,11 @@ static int64_t to_ns(const struct timespec *time) { return time->tv_sec * S + ti
 
 int sem_wait(sem_t *semaphore) {
     return self ? acquire(semaphore, NEVER) : REAL(sem_wait)(semaphore);
+}
+
+int sem_timedwait(sem_t *semaphore, const struct timespec *deadline) {
+    if (!self) return REAL(sem_timedwait)(semaphore, deadline);
+    return acquire(semaphore, to_ns(deadline) - WALL_OFFSET_NS);
 }
 
 int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *deadline) {

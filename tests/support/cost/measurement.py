@@ -3,11 +3,12 @@
 import json
 import os
 import subprocess
+import sys
+import sysconfig
 from pathlib import Path
 
 from support.cost.probe import SHARED_FILE_VARIABLE
 from support.process.cluster import DIE_WITH_PARENT, ROOT
-from support.process.interpreters import installation_path
 
 Profile = dict[str, float]  # "kind detail" -> the count for one operation
 
@@ -15,12 +16,12 @@ HERE = Path(__file__).parent
 TIMEOUT_S = 900  # reached only if the processes hang; see the note in lockstep.c
 
 
-def measure(python: Path, folder: Path, planted_bytecodes: int = 0) -> dict[str, Profile]:
+def measure(folder: Path, planted_bytecodes: int = 0) -> dict[str, Profile]:
     """Run the workload in `folder`, and return each operation's profile by name."""
     library, shared, output = folder / "cost.so", folder / "shared", folder / "profiles.json"
     options = ["-shared", "-fPIC", "-O2", "-U_FORTIFY_SOURCE", "-Wall", "-Wextra", "-Werror"]
     options.append("-Wl,-z,lazy")  # setpriv loads the library too, and lacks Python's functions
-    include = f"-I{installation_path(python, 'include')}"
+    include = f"-I{sysconfig.get_path('include')}"
     subprocess.run(["gcc", *options, include, "-o", library, *HERE.glob("*.c")], check=True)
     shared.write_bytes(b"")
     paths = [HERE / "startup", ROOT / "database", ROOT / "operator", ROOT / "tests"]
@@ -34,7 +35,7 @@ def measure(python: Path, folder: Path, planted_bytecodes: int = 0) -> dict[str,
         "TMPDIR": str(folder),
         SHARED_FILE_VARIABLE: str(shared),
     }
-    command = [str(python), "-P", "-m", "support.cost.workload", str(output)]
+    command = [sys.executable, "-P", "-m", "support.cost.workload", str(output)]
     if planted_bytecodes:
         command.append(str(planted_bytecodes))
     subprocess.run([*DIE_WITH_PARENT, *command], env=environment, check=True, timeout=TIMEOUT_S)

@@ -12,6 +12,7 @@ struct counter {
 };
 
 struct thread {
+    unsigned long id; /* its `pthread_t` */
     int pid;             /* 0 once the thread has ended */
     uint32_t has_turn;   /* a futex */
     int is_woken;        /* it is new, or its semaphore was posted */

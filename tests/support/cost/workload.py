@@ -228,7 +228,7 @@ def create_users(member: MemberProcess, count: int) -> str:
     return str(member.query("Key.create({ role: 'server' }).secret").data)
 
 
-def one_member(program: tuple[str, ...] = PROGRAM) -> Generator[Result, None, None]:
+def one_member(program: tuple[str, ...] = PROGRAM) -> Generator[Result]:
     with cluster(1, programs={1: program}) as members:
         member = members.leader()
         server_secret = create_users(member, USERS)

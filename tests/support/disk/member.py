@@ -73,7 +73,7 @@ class LogModel(msgspec.Struct, frozen=True):
     def last_index(self) -> int:
         return self.ids[-1].index if self.ids else self.start.index
 
-    def after(self, write: Write | LogRestart) -> "LogModel":
+    def after(self, write: Write | LogRestart) -> LogModel:
         if isinstance(write, LogRestart):
             return LogModel(write.id, (), self.hard_state)
         ids = self.ids
@@ -232,7 +232,7 @@ class StoredMember:
         self.checkpoint()
         self.opened.wal.compact(Index(self.applied))
 
-    def install_from(self, leader: "StoredMember") -> None:
+    def install_from(self, leader: StoredMember) -> None:
         """Replace the state with a snapshot of the leader's, if that is ahead of the log."""
         if leader.applied <= self.reported.last_index:
             return
@@ -246,7 +246,7 @@ class StoredMember:
         directory.end_install(built)
         directory.remove_old()
 
-    def receive_from(self, leader: "StoredMember") -> SnapshotMeta:
+    def receive_from(self, leader: StoredMember) -> SnapshotMeta:
         """Receive and verify a snapshot of the leader's state, without installing it."""
         incoming = self.opened.incoming
         session, _ = incoming.begin(leader.opened.offer(0), 0)

@@ -135,5 +135,5 @@ def _ignore_transient_errors() -> Iterator[None]:
     """Suppress an error caused by an election or a slow host, and pause before the retry."""
     try:
         yield
-    except (Contended, DeadlineExceeded, OutcomeUnknown, Unavailable):
+    except Contended, DeadlineExceeded, OutcomeUnknown, Unavailable:
         time.sleep(_RETRY_DELAY_S)

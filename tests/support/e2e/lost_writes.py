@@ -94,7 +94,7 @@ class Writers:
                 number = next(self._numbers)
                 try:
                     _, ts = session.run(_WRITE, number=number)
-                except (NotApplied, Unknown):
+                except NotApplied, Unknown:
                     continue
                 self.acknowledged[number] = ts
 
@@ -112,7 +112,7 @@ def try_query(session: ClientSession, text: str, **values: int) -> list[int] | N
     """Run a query once. Return None if it was not applied or its outcome is unknown."""
     try:
         found: list[int] = session.run(text, **values)[0]
-    except (NotApplied, Unknown):
+    except NotApplied, Unknown:
         return None
     return found
 

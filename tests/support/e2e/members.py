@@ -110,7 +110,7 @@ class Members:
                     verify=self._tls,
                 )
                 info = msgspec.json.decode(response.content, type=ClusterInfo)
-            except (httpx.HTTPError, msgspec.MsgspecError):
+            except httpx.HTTPError, msgspec.MsgspecError:
                 continue
             found.append(next((member.id for member in info.members if member.leader), 0))
         return found

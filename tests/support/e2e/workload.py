@@ -367,7 +367,7 @@ class Workload:
         except BaseException as error:  # noqa: BLE001 - reported by `stop`
             self._errors.append(error)
 
-    def _run_random_operation(self, client: "_RecordingClient", rng: random.Random) -> bool:
+    def _run_random_operation(self, client: _RecordingClient, rng: random.Random) -> bool:
         value = next(self._numbers)
         register, roll = rng.choice(self._registers), rng.random()
         key = f"register-{register}"
@@ -386,7 +386,7 @@ class Workload:
             return client.run("bank", "read", None, _BALANCES, ids=self._accounts)
         return self._transfer(client, rng, value)
 
-    def _transfer(self, client: "_RecordingClient", rng: random.Random, number: int) -> bool:
+    def _transfer(self, client: _RecordingClient, rng: random.Random, number: int) -> bool:
         sender, recipient = rng.sample(range(len(self._accounts)), 2)
         amount = rng.randrange(1, BALANCE)
         return client.run(
@@ -450,7 +450,7 @@ class Workload:
         except WaitTimeout as timeout:
             raise AssertionError(f"{timeout}: {self.report()}") from None
 
-    def _client(self, session: Session, name: str) -> "_RecordingClient":
+    def _client(self, session: Session, name: str) -> _RecordingClient:
         return _RecordingClient(
             session, name, self.history, self._pending_writes, self._causes, refusals=self._refusals
         )

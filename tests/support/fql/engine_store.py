@@ -48,7 +48,7 @@ class EngineStore:
         self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise, typechecked=typechecked)
         self._read: Callable[[], AbstractContextManager[Reader]] | None = None
 
-    def take_data_of(self, other: "EngineStore") -> None:
+    def take_data_of(self, other: EngineStore) -> None:
         """Continue from the data and the time of `other`, without any of its caches."""
         world = other.world
         self.world = StoreHarness(copy(world.kv), world.now_us, log=list(world.log))

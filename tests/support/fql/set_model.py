@@ -44,7 +44,7 @@ class Data:
     def __init__(self) -> None:
         self.rows: dict[Row, dict[str, Any]] = {}
 
-    def copy(self) -> "Data":
+    def copy(self) -> Data:
         return copy.deepcopy(self)
 
     def all(self, coll: str = "T") -> list[Row]:
@@ -140,7 +140,7 @@ class Modelled(NamedTuple):
     elements: Callable[[Data], list[Any]]
     kind: str  # "document", "owner", "number" or "object"
 
-    def then(self, text: str, step: Callable[[Data, list[Any]], Any], kind: str = "") -> "Modelled":
+    def then(self, text: str, step: Callable[[Data, list[Any]], Any], kind: str = "") -> Modelled:
         return Modelled(
             self.text + text, lambda data: list(step(data, self.elements(data))), kind or self.kind
         )

@@ -56,7 +56,7 @@ class Date:
     days: int
 
     @classmethod
-    def of(cls, year: int, month: int, day: int) -> "Date":
+    def of(cls, year: int, month: int, day: int) -> Date:
         cycles, year = divmod(year - 2000, 400)
         return cls((dt.date(2000 + year, month, day) - _EPOCH).days + cycles * CYCLE_DAYS)
 

@@ -197,7 +197,7 @@ def _install_crds(api_server: ApiServer) -> bool:
         if refused.status == HTTPStatus.UNPROCESSABLE_ENTITY:
             raise  # the CRD is invalid, so retrying cannot help
         return False
-    except (OSError, ValueError, http.client.HTTPException):
+    except OSError, ValueError, http.client.HTTPException:
         return False  # a starting server refuses connections or responds in plain text
     return True
 

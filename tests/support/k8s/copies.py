@@ -3,19 +3,15 @@
 import functools
 import pickle
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
-def deep_copy(value: T) -> T:
+def deep_copy[T](value: T) -> T:
     """Return what `copy.deepcopy` returns, which would take half the time of a scenario."""
     copied: T = pickle.loads(pickle.dumps(value))
     return copied
 
 
-def built_once(build: Callable[P, T]) -> Callable[P, T]:
+def built_once[**P, T](build: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function so that it runs once for equal arguments, and each call gets a copy."""
     built: dict[str, T] = {}
 

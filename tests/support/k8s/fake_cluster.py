@@ -277,7 +277,7 @@ class ClusterEnvironment(FaultyApiServer):
             if owner in {each["uid"] for each in item["metadata"].get("ownerReferences") or ()}:
                 del self.objects[key]
 
-    def copy(self) -> "ClusterEnvironment":
+    def copy(self) -> ClusterEnvironment:
         """Return an independent copy of this environment."""
         return deep_copy(self)
 

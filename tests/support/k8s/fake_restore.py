@@ -455,7 +455,7 @@ class RestoreEnvironment(ClusterEnvironment):
         if member_id not in self.kubelet_down:
             self.objects.pop((POD, f"{NAME}-{member_id}"), None)
 
-    def copy(self) -> "RestoreEnvironment":
+    def copy(self) -> RestoreEnvironment:
         return deep_copy(self)
 
     # -- Internals -----------------------------------------------------------------------------

@@ -45,7 +45,7 @@ class SiteKubectl(Kubectl):
         super().__init__("kubectl", context, context)
         self._terminal, self._site = terminal, terminal.world.sites[context]
 
-    def with_options(self, **overrides: str) -> "SiteKubectl":
+    def with_options(self, **overrides: str) -> SiteKubectl:
         return SiteKubectl(self._terminal, overrides.get("context", self.context))
 
     def is_allowed(self, verb: str, kind: str) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mappin
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 from unittest import mock
 
 import msgspec
@@ -47,7 +47,6 @@ REQUESTS: dict[str, tuple[str, type[msgspec.Struct]]] = {
     "/cluster/fencing": ("set_fencing", FencingRequest),
     "/cluster/role": ("settle", SettleRequest),
 }
-T = TypeVar("T")
 
 
 class Write(NamedTuple):
@@ -73,10 +72,10 @@ class Data:
     def has_database(self) -> bool:
         return next((w.database for w in reversed(self.writes) if w.database), "") == "create"
 
-    def extends(self, other: "Data") -> bool:
+    def extends(self, other: Data) -> bool:
         return (self.origin, self.writes[: len(other.writes)]) == (other.origin, other.writes)
 
-    def __deepcopy__(self, _memo: object) -> "Data":
+    def __deepcopy__(self, _memo: object) -> Data:
         return self
 
 
@@ -251,7 +250,7 @@ class Members:
     def bytes(self, size: int) -> bytes:
         return self._next_ts().to_bytes(size)
 
-    def act(self, event: Callable[..., T], *arguments: Any) -> T:
+    def act[T](self, event: Callable[..., T], *arguments: Any) -> T:
         return event(*arguments)
 
     @property
@@ -312,7 +311,7 @@ def virtual_time(now_s: Callable[[], float]) -> Iterator[None]:
         yield
 
 
-def _result(work: Coroutine[Any, Any, T]) -> T:
+def _result[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never waits."""
     try:
         work.send(None)

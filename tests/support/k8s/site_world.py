@@ -92,7 +92,7 @@ def new_start(*, is_fenced: bool) -> Start:
 
 
 @contextmanager
-def new_world(start: Start) -> Iterator["World"]:
+def new_world(start: Start) -> Iterator[World]:
     sites, ledger, is_fenced = copy.deepcopy(start)
     with asyncio.Runner() as runner, virtual_time(sites[EAST].now):
         yield World(sites, ledger, runner, is_fenced=is_fenced)

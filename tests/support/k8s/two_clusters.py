@@ -176,7 +176,7 @@ class _Kubectl(kubectl.Kubectl):
         self._world = world
         self._before_write = before_write
 
-    def with_options(self, **overrides: str) -> "_Kubectl":
+    def with_options(self, **overrides: str) -> _Kubectl:
         return _Kubectl(self._world, overrides["namespace"], self._before_write)
 
     def text(self, *arguments: str, stdin: str | None = None) -> str:

@@ -170,7 +170,7 @@ class ZonedEnvironment(ClusterEnvironment):
                 self.seconds += IDLE_STEP_S
         raise InvariantViolation("the operator did not converge:\n" + "\n".join(self.log[-30:]))
 
-    def copy(self) -> "ZonedEnvironment":
+    def copy(self) -> ZonedEnvironment:
         """Return a copy whose records start afresh."""
         env = deep_copy(self)
         env.log, env.events, env.restarts, env.stuck = [], [], [], set()

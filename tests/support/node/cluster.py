@@ -305,7 +305,7 @@ class FakeStoredLog:
 class Host:
     """A member together with its fake clock, log, workers and network connections."""
 
-    def __init__(self, cluster: "Cluster", peer: Peer, first: Entry, kv: KeyValue) -> None:
+    def __init__(self, cluster: Cluster, peer: Peer, first: Entry, kv: KeyValue) -> None:
         self.id, self.cluster, self.kv = peer.id, cluster, kv
         self.clock = Clock(lambda: cluster.now_s)
         self.log = FakeLog()

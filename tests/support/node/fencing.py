@@ -7,7 +7,7 @@ passes only in `World.run`, in steps of a tenth of a second.
 from collections import deque
 from collections.abc import Callable
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,7 +28,6 @@ FAILOVER = PromoteRequest(accept_data_loss=True)
 FORCED = PromoteRequest(accept_data_loss=True, force=True)
 SWITCHOVER = PromoteRequest(token="token")
 UNDO = PromoteRequest(undo_demotion=True)
-T = TypeVar("T")
 
 
 class World:
@@ -39,7 +38,7 @@ class World:
         self.ids = (f"{number:016x}" for number in count(1))
         self.after_step: Callable[[], None] = lambda: None
 
-    def add(self, name: str, state: StateMetadata | None = None, **options: Any) -> "FencedSite":
+    def add(self, name: str, state: StateMetadata | None = None, **options: Any) -> FencedSite:
         """Start a cluster with an elected leader. Its election takes no time."""
         site = FencedSite(self, name, state or StateMetadata(), **options)
         self.sites.append(site)
@@ -52,7 +51,7 @@ class World:
                 site.step(step_s)
             self.after_step()
 
-    def run_until(self, condition: Callable[[], T], limit_s: float = 120) -> T:
+    def run_until[T](self, condition: Callable[[], T], limit_s: float = 120) -> T:
         end_s = self.now_s + limit_s
         while not (result := condition()):
             assert self.now_s < end_s, "the condition was not reached"
@@ -160,13 +159,13 @@ class FencedSite:
         self.world.run(2)
         return ""
 
-    def standby(self, name: str, **options: Any) -> "FencedSite":
+    def standby(self, name: str, **options: Any) -> FencedSite:
         """Start a standby that has replayed everything of this cluster."""
         position = Standby("source", 0, 0, 0, 0, self.leader.member.fencing.tenure)
         state = StateMetadata(last_ts=self.leader.state.last_ts, role=seeded(0), standby=position)
         return self.world.add(name, state, **options)
 
-    def rebuilt(self, name: str = "", **options: Any) -> "FencedSite":
+    def rebuilt(self, name: str = "", **options: Any) -> FencedSite:
         """Start the next incarnation with this cluster's role. This one keeps running."""
         state, number = self.leader.state.record, self.leader.member.identity.incarnation
         standby = state.standby and replace(state.standby, term=0, index=0)

@@ -72,7 +72,7 @@ class Site:
         self.leader.state.flush()
         return pairs_of(self.leader.kv)
 
-    def backup(self) -> "Backup":
+    def backup(self) -> Backup:
         return Backup(self.pairs())
 
     def advance(self, seconds: int) -> None:
@@ -109,7 +109,7 @@ class Backup:
         with self._engine.write() as writer:
             writer.put_many(pairs.items())
 
-    def to(self, site: Site, source: str, database: str, **target: Any) -> "Attempt":
+    def to(self, site: Site, source: str, database: str, **target: Any) -> Attempt:
         """Prepare a load. `target` has further fields of `Target`."""
         return Attempt(
             self._engine,

@@ -8,7 +8,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -44,7 +44,6 @@ from support.store import MemoryKeyValue
 
 INCARNATION = Incarnation(1, "5a" * 16)
 LIMITS = ArchiveLimits(every_s=0.0, poll_s=TICK_S, read_point_s=0.0)
-T = TypeVar("T")
 
 
 def _ignore(*_args: object, **_fields: object) -> None:
@@ -60,7 +59,7 @@ class Sites:
         monkeypatch.setattr(time, "monotonic", lambda: self.now_s)
         monkeypatch.setattr(standby, "monotonic", lambda: self.now_s)
 
-    def add(self, size: int = 1, *, follows: "Site | None" = None, delay_s: int = 0) -> "Site":
+    def add(self, size: int = 1, *, follows: Site | None = None, delay_s: int = 0) -> Site:
         """Start an empty cluster. A standby replays the archive of its source from the start."""
 
         def make_kv(_member: int) -> KeyValue:
@@ -92,7 +91,7 @@ class Sites:
         for _ in range(ticks):
             self.skip(TICK_S)
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Deliver ticks until `work` has ended."""
         task = self.loop.create_task(work)
         while not self.loop.run_until_complete(asyncio.wait([task], timeout=TICK_S))[0]:
@@ -209,7 +208,7 @@ class _Driver:
     def __init__(self, host: Host) -> None:
         self.member = host.member
 
-    def act(self, event: Callable[..., T], *arguments: Any) -> T:
+    def act[T](self, event: Callable[..., T], *arguments: Any) -> T:
         return event(*arguments)
 
 

@@ -101,7 +101,7 @@ class ArchiveProcess:
             with urllib.request.urlopen(f"http://{self.listen}/readyz", timeout=10) as response:
                 return bool(response.status == 200)
         except urllib.error.HTTPError as refusal:
-            refusal.close()  # Python 3.14 warns otherwise.
+            refusal.close()  # Python warns otherwise.
             return False
         except OSError:
             return False

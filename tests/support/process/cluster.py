@@ -32,7 +32,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import client_context
@@ -46,7 +46,6 @@ TIMEOUT_S = 60.0  # about twenty times the longest expected wait
 REQUEST_TIMEOUT_S = 20.0
 POLL_INTERVAL_S = 0.02
 SECRET = "test-root-secret-4kP9zQ7m"
-T = TypeVar("T")
 CONNECTION_ERRORS = (OSError, http.client.HTTPException)
 
 
@@ -54,7 +53,7 @@ class WaitTimeout(Exception):
     """A condition did not become true before its timeout."""
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T | None], description: str, limit_s: float = TIMEOUT_S
 ) -> T:
     """Poll `condition` and return its first truthy value. Raises `WaitTimeout`."""

@@ -102,7 +102,7 @@ def _offset(file: Any, size: int, rng: Random) -> int:
 class Probe:
     """A client of the probe process, which forks once for each directory."""
 
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
 
     def open(self, folder: Path) -> ProbeResult:

@@ -28,7 +28,7 @@ START_S_MAX = 180.0
 class DevServer:
     """A running `faunadb dev`. `listen` is the address of its first member."""
 
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
     log: Path
     listen: str
 

@@ -139,7 +139,7 @@ class Content(msgspec.Struct):
                 self._clear(length, self.size)
                 self.size = length
 
-    def copy(self) -> "Content":
+    def copy(self) -> Content:
         return Content(dict(self.sectors), self.size)
 
     def write_to(self, path: Path) -> None:
@@ -222,10 +222,10 @@ class _NameChange(msgspec.Struct, frozen=True):
     number: int
     old: str | None
     new: str | None
-    node: "FileNode | DirectoryNode | None"
-    replaced: "FileNode | DirectoryNode | None" = None
+    node: FileNode | DirectoryNode | None
+    replaced: FileNode | DirectoryNode | None = None
 
-    def apply(self, names: "dict[str, Node]") -> None:
+    def apply(self, names: dict[str, Node]) -> None:
         if self.old is not None and names.pop(self.old, None) is None:
             return  # the entry to rename or remove did not survive
         if self.new is not None and self.node is not None:
@@ -259,7 +259,7 @@ Node = FileNode | DirectoryNode
 class Tree(msgspec.Struct, frozen=True):
     """The contents of a directory, which can be written to a real file system."""
 
-    entries: "dict[str, Content | Tree]"
+    entries: dict[str, Content | Tree]
 
     def write_to(self, folder: Path) -> None:
         folder.mkdir()

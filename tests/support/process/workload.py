@@ -18,7 +18,7 @@ RUN_S_MAX = 600.0
 class Workload:
     """A running command. `log` has its progress."""
 
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
     log: Path
 
     def await_intervals(self, count: int) -> None:

@@ -239,7 +239,7 @@ class Cluster:
     @classmethod
     def with_voters(
         cls, voters: int, *, learners: Iterable[int] = (), config: CoreConfig = CONFIG
-    ) -> "Cluster":
+    ) -> Cluster:
         """Make a cluster whose members share a first configuration entry, in term 1."""
         cluster = cls(config)
         voter_peers = tuple(peer(member) for member in range(1, voters + 1))

@@ -60,7 +60,7 @@ class Start(NamedTuple):
 class ArchiverPod:
     """The tasks of `faunadb backup archive`. It is also their connection to the current members."""
 
-    def __init__(self, world: "World", template: Manifest) -> None:
+    def __init__(self, world: World, template: Manifest) -> None:
         self.template, self._world = template, world
         objects, cluster_id = world.encrypted(world.store), world.cluster_id
         archives = "--check-only" not in template["spec"]["containers"][0]["args"]

@@ -17,7 +17,7 @@ class MemoryTransaction:
 
     moves = 0
 
-    def __init__(self, pairs: "SortedDict[bytes, bytes]") -> None:
+    def __init__(self, pairs: SortedDict[bytes, bytes]) -> None:
         self.pairs = pairs
 
     def get(self, key: bytes) -> bytes | None:

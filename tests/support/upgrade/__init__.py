@@ -1,7 +1,6 @@
 """The source trees between which the upgrade tests move a cluster.
 
-Note: processes of either tree run with the packages of the virtual environment. Images have the
-packages and the Python that their own tree pins.
+The processes and the images of a tree have the packages and the Python that it pins.
 """
 
 import os
@@ -13,6 +12,13 @@ from devcluster.failures import CommandFailed
 from devcluster.paths import REPOSITORY
 from devcluster.release import export
 from released_versions import released_versions
+from support.process.interpreters import environment_of_image
+
+# Python runs `sitecustomize` before the program, so this moves a new process to another Python.
+_SWITCH = """import os, sys
+if sys.executable != {python!r}:
+    os.execv({python!r}, [{python!r}, *sys.orig_argv[1:]])
+"""
 
 
 @dataclass(frozen=True)
@@ -35,8 +41,15 @@ class Tree:
 
     @property
     def environment(self) -> dict[str, str]:
-        """The variables that make a Python process import this version."""
-        return {"PYTHONPATH": f"{self.root / 'database'}{os.pathsep}{self.root / 'operator'}"}
+        """The variables that make a new Python process run this version of the database."""
+        paths = [self.root / "database"]
+        if self.root != REPOSITORY:
+            paths.append(startup := self.root.with_name("startup"))
+            if not startup.exists():
+                python = environment_of_image(self.root, self.root.with_name("venv"))
+                startup.mkdir()
+                (startup / "sitecustomize.py").write_text(_SWITCH.format(python=str(python)))
+        return {"PYTHONPATH": os.pathsep.join(map(str, paths))}
 
 
 WORKING_TREE = Tree(REPOSITORY)

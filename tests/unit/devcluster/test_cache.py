@@ -119,7 +119,7 @@ def test_unknown_tool_is_rejected_with_the_list_of_tools(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert 64 == tools.main(["nothing"])
-    assert "unknown: nothing; there are go, node" in capsys.readouterr().err
+    assert "unknown: nothing; there are go, pause" in capsys.readouterr().err
 
 
 def test_folder_name_contains_name_version_and_digest() -> None:

@@ -9,7 +9,7 @@ from devcluster import tools
 from devcluster.debian import INSTALL
 from devcluster.failures import Unavailable
 from devcluster.select_provider import CHOSEN, NAMED, Provider, choose, docker_answers
-from devcluster.tool_versions import KIND, KUBECTL, KUBERNETES, NODE, VERSITYGW, WORKSHOP, Recipe
+from devcluster.tool_versions import KIND, KUBECTL, KUBERNETES, VERSITYGW, WORKSHOP, Recipe
 from devcluster.tools import needed
 
 Docker = Callable[[str], None]
@@ -101,7 +101,7 @@ def test_installed_and_unused_tools_are_not_built(
     monkeypatch.setattr(tools, "ensure", built.add)
 
     assert 0 == tools.main([])
-    assert {NODE, VERSITYGW} == built
+    assert {VERSITYGW} == built
 
 
 def test_apt_never_removes_packages() -> None:

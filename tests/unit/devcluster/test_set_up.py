@@ -55,7 +55,7 @@ def plan_of_make(*arguments: str) -> str:
 
 
 def test_first_supported_python_is_chosen(tmp_path: Path) -> None:
-    old, new, good = (fake_python(tmp_path / f"python3.{n}", n) for n in (10, 15, 14))
+    old, new, good = (fake_python(tmp_path / f"python3.{n}", n) for n in (14, 16, 15))
 
     plan = plan_of_make("dev", f"PYTHONS=absent {old} {new} {good}", f"VENV={tmp_path}")
 
@@ -65,12 +65,14 @@ def test_first_supported_python_is_chosen(tmp_path: Path) -> None:
 def test_unsupported_python_is_reported(tmp_path: Path) -> None:
     old = fake_python(tmp_path / "python", 9)
 
-    assert f"3.11 to 3.14 is required (tried {old})" in plan_of_make("dev", f"PYTHON={old}")
+    assert f"3.15 is required (tried {old})" in plan_of_make("dev", f"PYTHON={old}")
 
 
 @pytest.mark.parametrize("goal", ["demo", "run", "test"])
-def test_user_of_python_3_15_is_given_a_command_that_accepts_it(tmp_path: Path, goal: str) -> None:
-    only_new = f"PYTHON={fake_python(tmp_path / 'python', 15)}"
+def test_user_of_another_python_is_given_a_command_that_accepts_it(
+    tmp_path: Path, goal: str
+) -> None:
+    only_new = f"PYTHON={fake_python(tmp_path / 'python', 16)}"
 
     assert "Run `make python`" in plan_of_make(goal, only_new)
     assert "uv python install" in plan_of_make("python", only_new)
@@ -79,7 +81,7 @@ def test_user_of_python_3_15_is_given_a_command_that_accepts_it(tmp_path: Path, 
 def test_python_of_make_python_is_found_without_a_change_to_the_path(tmp_path: Path) -> None:
     cache = f"FAUNA_TOOLS={tmp_path}"
     [folder] = re.findall(r"--install-dir (\S+)", plan_of_make("python", cache))
-    installed = Path(folder, "cpython-3.14.0-linux-x86_64-gnu/bin/python3")
+    installed = Path(folder, "cpython-3.15.0-linux-x86_64-gnu/bin/python3")
     installed.parent.mkdir(parents=True)
     installed.touch()
 
@@ -88,7 +90,7 @@ def test_python_of_make_python_is_found_without_a_change_to_the_path(tmp_path: P
     assert f" {installed})" in error
 
 
-@pytest.mark.parametrize(("minor", "is_replaced"), [(10, True), (12, False)])
+@pytest.mark.parametrize(("minor", "is_replaced"), [(14, True), (15, False)])
 def test_only_an_unsupported_virtual_environment_is_replaced(
     tmp_path: Path, minor: int, is_replaced: bool
 ) -> None:

@@ -492,6 +492,7 @@ def test_close_lets_running_query_finish(server: FakeMember) -> None:
     wait_until(lambda: not server.sockets)
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # by the fake server
 def test_forked_process_opens_its_own_connections(server: FakeMember) -> None:
     """On a shared connection, parent and child would read each other's responses."""
     connection_counts: list[int] = []

@@ -120,6 +120,7 @@ def test_only_the_original_client_closes_the_others(
         resolve((next if isinstance(client, Client) else anext)(subscription))
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # by the fake server
 def test_derived_client_outlives_its_origin_and_survives_a_fork(server: FakeMember) -> None:
     ada = Client(server.url, connections=1).with_secret("ada")
     ada.query("1")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.cost.baseline import PYTHON, Baseline, describe_change, summarize, updated
+from support.cost.baseline import Baseline, describe_change, summarize, updated
 
 FUNCTION = "bytecodes /src/database/faunadb/api/routes.py:Routes.handle"
 OLD = summarize({FUNCTION: 1000}, "first")
@@ -31,7 +31,7 @@ def test_first_sync_of_an_operation_is_reported() -> None:
 
 
 def test_update_records_only_the_operations_outside_the_tolerance() -> None:
-    baseline = Baseline(PYTHON, {"read": OLD, "create": OLD, "removed": OLD})
+    baseline = Baseline({"read": OLD, "create": OLD, "removed": OLD})
 
     new = updated(baseline, {"read": {FUNCTION: 1020}, "create": {FUNCTION: 1100}}, "second")
 

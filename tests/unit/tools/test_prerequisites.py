@@ -119,7 +119,7 @@ def test_root_in_an_unprivileged_container_is_not_enough(machine: pytest.MonkeyP
 
 def test_other_distribution_runs_everything_except_kubernetes(machine: pytest.MonkeyPatch) -> None:
     use_other_distribution(machine)
-    machine.setattr(debian, "missing_packages", lambda _: ["python3-pip", "python3-venv"])
+    machine.setattr(debian, "missing_packages", lambda _: ["ca-certificates"])
 
     assert dict.fromkeys(CLUSTER_STAGES, "Docker") == stages_not_run()
     with pytest.raises(Unavailable, match="needs Docker"):

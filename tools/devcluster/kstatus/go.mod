@@ -1,6 +1,6 @@
 module fauna.dev/kstatus
 
-go 1.24.0
+go 1.27.0
 
 require (
 	k8s.io/apimachinery v0.30.1

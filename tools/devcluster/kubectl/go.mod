@@ -1,6 +1,6 @@
 module example.com/kubectl
 
-go 1.25.0
+go 1.27.0
 
 require (
 	k8s.io/component-base v0.34.3

@@ -127,11 +127,11 @@ class AsyncConnectionPool:
         finally:
             self._slots.release()
 
-    async def _run(self, request: "_AsyncRequest") -> httpx.Response:
+    async def _run(self, request: _AsyncRequest) -> httpx.Response:
         http = self._idle.pop() if self._idle else httpx.AsyncClient(**self._arguments)
         try:
             response = await request.run(http)
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             await http.aclose()
             raise
         self._idle.append(http)

@@ -13,19 +13,9 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from fauna_client.values.scalars import Moment
 from fauna_client.values.serialization import Serializable
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    # With a default, an annotation may omit the type argument. `typing` has it from Python 3.13.
-    F_co = typing_extensions.TypeVar(
-        "F_co", bound=Mapping[str, Any], covariant=True, default=dict[str, Any]
-    )
-    Coll_co = typing_extensions.TypeVar("Coll_co", bound=str, covariant=True, default=str)
-    Id_co = typing_extensions.TypeVar("Id_co", bound=str | None, covariant=True, default=str | None)
-else:
-    F_co = TypeVar("F_co", covariant=True)
-    Coll_co = TypeVar("Coll_co", covariant=True)
-    Id_co = TypeVar("Id_co", covariant=True)
+F_co = TypeVar("F_co", bound=Mapping[str, Any], covariant=True, default=dict[str, Any])
+Coll_co = TypeVar("Coll_co", bound=str, covariant=True, default=str)
+Id_co = TypeVar("Id_co", bound=str | None, covariant=True, default=str | None)
 
 
 class _Identified(Serializable, Generic[Coll_co, Id_co]):
@@ -85,7 +75,7 @@ class Reference(_Identified[Coll_co, Id_co]):
             vars(self).update(exists=False, cause=cause)
 
     @property
-    def name(self: "Reference[str, None]") -> str:
+    def name(self: Reference[str, None]) -> str:
         """The name of a definition, such as a role. Raises `AttributeError` if there is an `id`."""
         if "name" not in vars(self):
             raise AttributeError(
@@ -167,7 +157,7 @@ class Document(_Identified[Coll_co, Id_co], Generic[F_co, Coll_co, Id_co]):
             vars(self).update(ttl=ttl)
 
     @property
-    def name(self: "Document[dict[str, Any]]") -> Any:
+    def name(self: Document[dict[str, Any]]) -> Any:
         """The value of `document["name"]`. Raises `AttributeError` if there is none."""
         if "name" not in self:
             raise AttributeError(f"the document {self.id} of {self.coll} has no field 'name'")
@@ -177,10 +167,10 @@ class Document(_Identified[Coll_co, Id_co], Generic[F_co, Coll_co, Id_co]):
     def reference(self) -> Reference[Coll_co, Id_co]:
         return Reference(coll=self.coll, id=self.id, name=vars(self).get("name"))
 
-    def __getitem__(self: "Document[dict[str, Any]]", name: str) -> Any:
+    def __getitem__(self: Document[dict[str, Any]], name: str) -> Any:
         return self.fields[name] if name in self.fields else self._metadata()[name]
 
-    def get(self: "Document[dict[str, Any]]", name: str, default: Any = None) -> Any:
+    def get(self: Document[dict[str, Any]], name: str, default: Any = None) -> Any:
         return self.fields[name] if name in self.fields else self._metadata().get(name, default)
 
     def __contains__(self, name: object) -> bool:

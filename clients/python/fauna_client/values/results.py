@@ -2,17 +2,11 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, TypeVar, overload
+from typing import Any, ClassVar, Generic, Literal, TypeVar, overload
 
 from fauna_client.errors import FaunaError
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    # With a default, an annotation may omit the type argument. `typing` has it from Python 3.13.
-    T_co = typing_extensions.TypeVar("T_co", covariant=True, default=Any)
-else:
-    T_co = TypeVar("T_co", covariant=True)
+T_co = TypeVar("T_co", covariant=True, default=Any)
 
 
 class _Container:

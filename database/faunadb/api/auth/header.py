@@ -139,7 +139,7 @@ def _credentials(authorization: str | None) -> str:
     if scheme.lower() == "basic":
         try:
             return base64.b64decode(credentials, validate=True).decode().removesuffix(":")
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return ""
     return credentials if scheme.lower() == "bearer" else ""
 

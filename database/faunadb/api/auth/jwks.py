@@ -21,6 +21,9 @@ from contextlib import suppress
 from typing import Any
 
 import msgspec
+lazy import aiohttp
+lazy import jwt
+lazy from yarl import URL
 
 from faunadb.api.auth.destinations import Destinations
 from faunadb.api.auth.jwt import SignedJwt, SigningKey, refused
@@ -118,8 +121,6 @@ def parse_keys(body: bytes) -> list[tuple[str | None, SigningKey]]:
 
 
 def _signing_key(item: _Key) -> SigningKey | None:
-    import jwt  # noqa: PLC0415 - most members never need it
-
     possible = _ALGORITHMS.get((item.kty, item.crv or ""), ())
     algorithms = tuple(name for name in possible if item.alg in (None, name))
     try:
@@ -128,7 +129,7 @@ def _signing_key(item: _Key) -> SigningKey | None:
         )
         if algorithms and is_affordable:
             return SigningKey(jwt.PyJWK(msgspec.to_builtins(item), algorithms[0]).key, algorithms)
-    except (jwt.PyJWTError, ValueError):
+    except jwt.PyJWTError, ValueError:
         pass
     return None
 
@@ -272,9 +273,6 @@ class KeySets:
 
     async def _download(self, uri: str) -> bytes:
         """Return the response body. Redirects are not followed, as they could leave HTTPS."""
-        import aiohttp  # noqa: PLC0415 - `faunadb dev` starts without it
-        from yarl import URL  # noqa: PLC0415
-
         url = URL(uri)
         body = b""
         if not url.raw_host or url.user is not None or url.password is not None:

@@ -17,6 +17,7 @@ from http import HTTPStatus
 from typing import Any, Protocol
 
 import msgspec
+lazy import jwt
 
 from faunadb.errors import FaunaError, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_secret_claim, parse_jwt_claims
@@ -56,13 +57,12 @@ class SigningKey(msgspec.Struct, frozen=True):
 
     def refusal(self, text: str) -> TokenRefused | None:
         """Verify the signature of a token, but none of its claims."""
-        import jwt  # noqa: PLC0415 - most members never need it
-
         try:
-            jwt.api_jws.decode(text, self.public, self.algorithms)
-        except jwt.InvalidAlgorithmError:
-            return refused("wrong_algorithm")
-        except (jwt.PyJWTError, ValueError, RecursionError):
+            algorithm = jwt.get_unverified_header(text).get("alg")
+            if algorithm not in self.algorithms:
+                return refused("wrong_algorithm")
+            jwt.api_jws.decode(text, jwt.Key.load(self.public, algorithm))
+        except jwt.PyJWTError, ValueError, RecursionError:
             return refused("invalid_signature")
         return None
 
@@ -141,7 +141,7 @@ def parse_token(text: str) -> Token | TokenRefused:
             return Token(text, header.kid, payload)
         if msgspec.json.decode(payload, type=_Audience).aud is None:
             return refused("missing_audience", _NO_AUDIENCE)
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         pass
     return refused("malformed")
 

@@ -183,7 +183,7 @@ class Streams:
             self._packed[by_id] = packed(ordered_by_id(changes) if by_id else changes)
         return self._packed[by_id]
 
-    def ready(self, stream: "Stream") -> None:
+    def ready(self, stream: Stream) -> None:
         """Schedule `stream` to advance in an upcoming time slice."""
         if stream in self._ready or stream not in self._open:
             return
@@ -198,7 +198,7 @@ class Streams:
         for stream in self._open:
             self.ready(stream)
 
-    def remove(self, stream: "Stream") -> None:
+    def remove(self, stream: Stream) -> None:
         if (share := self._open.pop(stream, None)) is not None:
             self._shares.release(*share)
         self._ready.discard(stream)

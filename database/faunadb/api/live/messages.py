@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Collection, Iterable
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -16,7 +16,6 @@ _SPLIT = "Split the subscriptions among several requests."
 HEARTBEAT = b'{"type":"heartbeat"}\r\n'
 _EMPTY_ARRAY = re.compile(rb"\[\s*+\]")
 _encode = msgspec.json.Encoder().encode
-_T = TypeVar("_T")
 # The decoder skips the elements beyond the fields of this type, so a long array is cheap to refuse.
 _FirstElements = msgspec.defstruct(
     "_FirstElements",
@@ -50,7 +49,7 @@ class _Subscription(msgspec.Struct):
     query: msgspec.Raw
 
 
-def parse(body: bytes | msgspec.Raw, kind: type[_T]) -> _T:
+def parse[T](body: bytes | msgspec.Raw, kind: type[T]) -> T:
     """Decode a body, or a part of one. Raises `InvalidRequest`."""
     check_limits([body])
     try:

@@ -93,7 +93,7 @@ class Scheduler(Protocol):
 
     def now_s(self) -> float: ...
 
-    def ready(self, session: "Session") -> None: ...
+    def ready(self, session: Session) -> None: ...
 
     def call_later(self, delay_s: float, callback: Callable[[], None], /) -> object: ...
 
@@ -101,7 +101,7 @@ class Scheduler(Protocol):
 
     def hold(self, tenant: TenantPath, size_bytes: int) -> TooManyPending | None: ...
 
-    def remove(self, session: "Session") -> None: ...
+    def remove(self, session: Session) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,7 @@ class LiveRequest:
 class _Subscription:
     """One live query. Implements `Watcher`. Times are in microseconds."""
 
-    session: "Session"
+    session: Session
     name: str
     fql: Fql
     digest: bytes = b""  # of the last result that was sent

@@ -85,7 +85,7 @@ class _Stream(msgspec.Struct):
 class _StreamSink:
     """The output of one event stream on an HTTP/2 connection. Implements `streams.Sink`."""
 
-    def __init__(self, connection: "Http2", stream_id: int) -> None:
+    def __init__(self, connection: Http2, stream_id: int) -> None:
         self._connection = connection
         self._stream_id = stream_id
 
@@ -239,7 +239,7 @@ class Http2(Parser):
             self._session.receive_data(data)
         except ngh2.DenialOfServiceError:
             self._close(ErrorCode.ENHANCE_YOUR_CALM)
-        except (ngh2.NGH2Error, ValueError):
+        except ngh2.NGH2Error, ValueError:
             self._close(ErrorCode.PROTOCOL_ERROR)
         else:
             self._handle_events()

@@ -58,7 +58,7 @@ class InputBudgets:
         self._anonymous_bytes_max = limits.anonymous_bytes_max
         self._held: dict[Intake, int] = {}
 
-    def record(self, intake: "Intake", held_bytes: int) -> None:
+    def record(self, intake: Intake, held_bytes: int) -> None:
         """Record a connection's memory. Above the limit, drop those that hold the most."""
         self.anonymous_bytes += held_bytes - self._held.pop(intake, 0)
         if held_bytes:

@@ -91,7 +91,7 @@ class HttpServer:
         """Return the `Intake` of each open connection."""
         return [connection.intake for connection in self._connections]
 
-    def _accept(self, on_authenticated: OnAuthenticated) -> "_Connection":
+    def _accept(self, on_authenticated: OnAuthenticated) -> _Connection:
         return _Connection(self.state, self._connections, on_authenticated)
 
     def _count_refused(self) -> None:
@@ -168,7 +168,7 @@ class _Connection(asyncio.Protocol):
     """Detects the HTTP version of a connection and forwards transport events to its handler."""
 
     def __init__(
-        self, state: ServerState, connections: "set[_Connection]", on_authenticated: OnAuthenticated
+        self, state: ServerState, connections: set[_Connection], on_authenticated: OnAuthenticated
     ) -> None:
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`

@@ -29,7 +29,7 @@ class KeyRanges:
         groups = groupby(self._starts, lambda prefix: prefix[_SCOPE_HEAD])
         self._by_head = {head: tuple(prefixes) for head, prefixes in groups}
 
-    def includes(self, other: "KeyRanges") -> bool:
+    def includes(self, other: KeyRanges) -> bool:
         return self.parents >= other.parents and self.databases >= other.databases
 
     def between(self, first: bytes, last: bytes) -> list[bytes]:

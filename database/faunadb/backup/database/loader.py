@@ -34,7 +34,7 @@ def load_steps(
     pairs_max: int = PART_PAIRS_MAX,
     *,
     is_resumed: bool = False,
-) -> Generator[Step, Load, None]:
+) -> Generator[Step, Load]:
     """Yield each step, and receive the record after it. Raises `LoadRefused`.
 
     `advance` is called with the stored size of each part. `is_resumed` is as in `Begin`.

@@ -15,7 +15,7 @@ import asyncio
 import math
 import time
 from collections.abc import Callable
-from typing import Protocol, TypeVar, TypeVarTuple
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -64,8 +64,6 @@ STORE_SILENT_S = 15.0  # A request to the store is retried for much longer befor
 SCAN_PAUSE_S = 15.0
 SCAN_PAUSE_FACTOR, SCAN_PAUSE_S_MAX = 10, 300.0  # for a store whose listing takes long
 _HEALTHY = ("replaying", "waiting_for_source")
-Arguments = TypeVarTuple("Arguments")
-T = TypeVar("T")
 
 
 class StandbyLink(Protocol):
@@ -348,7 +346,9 @@ class Replayer:
         if response.promotion != promotion:  # Its target time may be the next entry.
             raise _Moved
 
-    async def _in_store(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    async def _in_store[*Arguments, T](
+        self, work: Callable[[*Arguments], T], *arguments: *Arguments
+    ) -> T:
         self._store_busy_since_s = time.monotonic()
         try:
             return await asyncio.to_thread(work, *arguments)
@@ -379,7 +379,7 @@ class Replayer:
             await asyncio.sleep(REPORT_S)
             try:
                 promotion = (await self._link.replay(self._request())).promotion
-            except (MemberFailed, AdminError):
+            except MemberFailed, AdminError:
                 continue  # A pass logs it.
             if promotion is not None and promotion.id != self._status.promotion_id:
                 self._wake.set()

@@ -5,22 +5,19 @@ check reveals that, so an object counts as damaged only after two reads have fai
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from faunadb.backup.stores.encryption import Refused
 from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt, UnsupportedFormat
 
-T = TypeVar("T")
 
-
-def get_checked(
+def get_checked[T](
     objects: ObjectStore, key: str, bytes_max: int, decode: Callable[[memoryview], T]
 ) -> T:
     """Read and decode an object. Raises `StoreFailed`, or the `Corrupt` of the last read."""
     try:
         return decode(objects.get(key, bytes_max))
-    except (Refused, UnsupportedFormat):
+    except Refused, UnsupportedFormat:
         raise  # `EncryptedStore` has already repeated a read that failed authentication.
     except Corrupt:
         return decode(objects.get(key, bytes_max))

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import obstore
 from obstore.exceptions import (
@@ -19,6 +19,7 @@ from obstore.exceptions import (
     NotSupportedError,
     PreconditionError,
 )
+lazy import httpx
 
 from faunadb.backup.stores import retries
 from faunadb.backup.stores.object_store import (
@@ -58,7 +59,6 @@ from faunadb.backup.stores.store_errors import (
 DOWNLOAD_STEP_BYTES = 64 * 1024  # after which progress is noted
 # A missing bucket or container also returns 404, with another code.
 _MISSING_OBJECT_CODES = frozenset({"", "NoSuchKey", "BlobNotFound"})
-T = TypeVar("T")
 
 
 def open_store(
@@ -123,7 +123,7 @@ class CloudObjectStore:
             raise ObjectExists(f"{self._name}/{key} exists")
         try:
             self._upload(key, data, must_be_new=True)
-        except (AlreadyExistsError, PreconditionError):
+        except AlreadyExistsError, PreconditionError:
             if not self._has_content(key, data):  # An earlier attempt may have written it.
                 raise ObjectExists(f"{self._name}/{key} exists") from None
         except (BaseError, OSError) as error:
@@ -144,7 +144,7 @@ class CloudObjectStore:
             mode = {name: value for name, value in given.items() if value}
         try:
             self._put(key, data, mode)
-        except (AlreadyExistsError, PreconditionError):
+        except AlreadyExistsError, PreconditionError:
             raise PreconditionFailed(f"{self._name}/{key} has changed") from None
         except (BaseError, OSError) as error:
             if _is_unsupported(error):
@@ -182,7 +182,7 @@ class CloudObjectStore:
     def _request(self, operation: str, key: str, upload_bytes: int = 0) -> Request:
         return Request(f"{operation} {self._name}/{key}", upload_bytes)
 
-    def _send(
+    def _send[T](
         self,
         request: Request,
         attempt: Callable[[Client], T],
@@ -242,7 +242,7 @@ class CloudObjectStore:
     def _has_content(self, key: str, data: bytes | bytearray) -> bool:
         try:
             return bytes(self.get(key, len(data))) == data
-        except (ObjectMissing, ObjectTooLarge):
+        except ObjectMissing, ObjectTooLarge:
             return False
 
     def _put(self, key: str, data: bytes | bytearray, mode: Any) -> None:
@@ -296,8 +296,6 @@ class CloudObjectStore:
         self, key: str, data: bytes | bytearray, *, must_be_new: bool
     ) -> None:
         """Upload with the JSON API. fake-gcs-server implements the XML API except for uploads."""
-        import httpx  # noqa: PLC0415 - only an emulator needs it
-
         url = self._url
         query = {"uploadType": "media", "name": f"{url.path}/{key}".lstrip("/")}
 

@@ -51,7 +51,7 @@ def unseal(keyring: Keyring, name: str, block: memoryview) -> Opened:
     text, _, line = summary.partition(b"\n")
     try:
         found = msgspec.json.decode(line, type=_Seals)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = _Seals((header_id,))
     subject = _subject(name, text)
     ids = [

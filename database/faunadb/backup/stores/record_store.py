@@ -93,7 +93,7 @@ class RecordObjects:
         key = f"{group}.probe-{secrets.token_hex(8)}"
         try:
             fault = self._fault(key)
-        except (ConditionUnsupported, PreconditionFailed):
+        except ConditionUnsupported, PreconditionFailed:
             fault = "rejects valid conditional writes"
         except ObjectMissing:
             fault = "does not return an object that was just written"

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import Lock
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from faunadb.backoff import next_pause_s
 from faunadb.backup.stores.store_errors import is_stall, is_throttled, is_transient, summarize
@@ -39,7 +39,6 @@ LARGE_UPLOAD_BYTES = 64 * 1024
 UPLOAD_BYTES_S_MIN = 100 * 1024  # at which an upload completes even if no progress can be observed
 _SAMPLES_PER_STALL = 20
 _BACKLOG_BYTES_MIN = 8 * 1024  # more than the headers of another request
-T = TypeVar("T")
 
 
 class StoreHealth(NamedTuple):
@@ -123,7 +122,9 @@ class Retrier:
             problems = (each.problem for each in self._requests)
             return StoreHealth(self._retries, next(filter(None, problems), ""))
 
-    def run(self, request: Request, attempt: Callable[[], T], reconnect: Callable[[], None]) -> T:
+    def run[T](
+        self, request: Request, attempt: Callable[[], T], reconnect: Callable[[], None]
+    ) -> T:
         """Return the result of the first successful attempt, or raise the error of the last.
 
         `reconnect` is called after a stall, because the idle connections may be dead as well.
@@ -138,7 +139,7 @@ class Retrier:
             with self._lock:
                 self._requests.remove(request)
 
-    def _repeat(
+    def _repeat[T](
         self, request: Request, attempt: Callable[[], T], reconnect: Callable[[], None]
     ) -> T:
         failures = 0
@@ -172,7 +173,7 @@ class Retrier:
             self._log("store_request_repeated", level="warning", **fields)
 
 
-def _repeat_throttled(attempt: Callable[[], T]) -> T:
+def _repeat_throttled[T](attempt: Callable[[], T]) -> T:
     for _ in range(THROTTLED_RETRIES_MAX):
         try:
             return attempt()

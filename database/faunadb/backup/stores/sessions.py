@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from obstore.exceptions import (
     AlreadyExistsError,
@@ -45,7 +45,6 @@ CREDENTIAL_FILES = {
 _OPTIONAL_FILES = ("session-token", CA_FILE)
 
 Client = S3Store | GCSStore | AzureStore
-T = TypeVar("T")
 
 
 # The errors of an authorized request.
@@ -208,7 +207,7 @@ class Sessions:
         self.warning, self._retry_at_s = "", 0.0
         self._read_only: Session | None = None  # was denied a write that the previous one made
 
-    def send(self, request: Callable[[Session], T], *, writes: bool = False) -> T:
+    def send[T](self, request: Callable[[Session], T], *, writes: bool = False) -> T:
         """Send a request. If changed credentials fail, repeat it with those that last worked."""
         proved = self._proved[writes]
         try:
@@ -221,7 +220,7 @@ class Sessions:
                 return request(proved)
             except _OUTCOMES:
                 raise
-            except (BaseError, OSError):
+            except BaseError, OSError:
                 self._retry_at_s = 0.0  # They may have been revoked.
         try:
             result = request(session)

@@ -15,7 +15,6 @@ import os
 import signal
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import msgspec
 from aiohttp import web
@@ -45,7 +44,6 @@ from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import configure_malloc, trim_heap_periodically
 
 FINAL_FLUSH_TIMEOUT_S = 5.0  # shorter than the pod's termination grace period
-_Copy = TypeVar("_Copy", bound=LogCopySettings)
 
 
 def run_archive(values: Values) -> None:
@@ -60,7 +58,9 @@ def run_replay(values: Values) -> None:
     _run(options, _replay)
 
 
-def _run(options: _Copy, work: Callable[[_Copy, ObjectStore], Awaitable[None]]) -> None:
+def _run[Copy: LogCopySettings](
+    options: Copy, work: Callable[[Copy, ObjectStore], Awaitable[None]]
+) -> None:
     objects = open_objects(options, Logger(options.log_format, "store").event)
     failure: BaseException | None = None
     try:

@@ -22,6 +22,20 @@ from faunadb.cli.options import (
     store_access_options,
 )
 from faunadb.cli.output import format_option, json_only_option
+lazy from faunadb.cli.backup.archive import run_archive, run_replay
+lazy from faunadb.cli.backup.find_cluster import run_find_cluster
+lazy from faunadb.cli.backup.restore import run_restore
+lazy from faunadb.cli.backup.restore_database import run_abandon_restore, run_restore_database
+lazy from faunadb.cli.backup.run import (
+    run_backup,
+    run_delete_backup,
+    run_expire_backups,
+    run_keep_backup,
+    run_list_backups,
+    run_mark_moved,
+    run_prune_backups,
+    run_verify,
+)
 
 _DIRECTORY = click.Path(file_okay=False, path_type=Path)
 _EXISTING_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
@@ -243,8 +257,6 @@ def backup() -> None:
 @json_only_option
 def create(**options: Any) -> None:
     """Back up a running cluster to an object store."""
-    from faunadb.cli.backup.run import run_backup  # noqa: PLC0415 - keeps --help fast
-
     run_backup(options)
 
 
@@ -268,8 +280,6 @@ def verify(**options: Any) -> None:
     After a failure, the checksums of all backups and archive segments of the cluster are compared.
     Damage is recorded in the store, and the error lists the times that can still be restored.
     """
-    from faunadb.cli.backup.run import run_verify  # noqa: PLC0415 - keeps --help fast
-
     run_verify(options)
 
 
@@ -336,8 +346,6 @@ def restore(**options: Any) -> None:
 
     A restore in place keeps the latest role that the store shows, whatever time it restores.
     """
-    from faunadb.cli.backup.restore import run_restore  # noqa: PLC0415 - keeps --help fast
-
     run_restore(options)
 
 
@@ -427,10 +435,6 @@ def restore_database(**options: Any) -> None:
     serving. It has the documents, history and passwords of the restored time, but no keys or
     tokens.
     """
-    from faunadb.cli.backup.restore_database import (  # noqa: PLC0415 - keeps --help fast
-        run_restore_database,
-    )
-
     run_restore_database(options)
 
 
@@ -448,10 +452,6 @@ def abandon_restore(**options: Any) -> None:
 
     That also happens by itself after an hour. A database that has been published is left unchanged.
     """
-    from faunadb.cli.backup.restore_database import (  # noqa: PLC0415 - keeps --help fast
-        run_abandon_restore,
-    )
-
     run_abandon_restore(options)
 
 
@@ -465,8 +465,6 @@ def list_backups(**options: Any) -> None:
 
     With a name, lists only that cluster. No cluster has to be running, and no key is needed.
     """
-    from faunadb.cli.backup.run import run_list_backups  # noqa: PLC0415 - keeps --help fast
-
     run_list_backups(options)
 
 
@@ -500,8 +498,6 @@ def find_cluster(**options: Any) -> None:
     The operator runs this command before it creates a cluster. The `state` in the result is absent,
     found, archiving, restorable or failed. A store that cannot be read is an error.
     """
-    from faunadb.cli.backup.find_cluster import run_find_cluster  # noqa: PLC0415 - as above
-
     run_find_cluster(options)
 
 
@@ -521,8 +517,6 @@ def delete_backup(**options: Any) -> None:
 
     Incomplete backups can be deleted too. The command is safe to repeat.
     """
-    from faunadb.cli.backup.run import run_delete_backup  # noqa: PLC0415 - keeps --help fast
-
     run_delete_backup(options)
 
 
@@ -538,8 +532,6 @@ def keep_backup(**options: Any) -> None:
 
     This also recovers a backup that has expired and is not deleted yet.
     """
-    from faunadb.cli.backup.run import run_keep_backup  # noqa: PLC0415 - keeps --help fast
-
     run_keep_backup(options)
 
 
@@ -555,8 +547,6 @@ def expire_backups(**options: Any) -> None:
     An expired backup is hidden from new restores, and a run at least 12 hours later deletes it. The
     operator runs this command every hour, and spares the backups that have a FaunaBackup.
     """
-    from faunadb.cli.backup.run import run_expire_backups  # noqa: PLC0415 - keeps --help fast
-
     run_expire_backups(options)
 
 
@@ -572,8 +562,6 @@ def mark_moved(**options: Any) -> None:
     operator runs this command when a cluster changes its store. An archiver that returns to the
     store removes the mark.
     """
-    from faunadb.cli.backup.run import run_mark_moved  # noqa: PLC0415 - keeps --help fast
-
     run_mark_moved(options)
 
 
@@ -589,8 +577,6 @@ def prune_backups(**options: Any) -> None:
     `backup list` shows the cluster IDs. Without --accept-data-loss, the command reports what it
     would delete and changes nothing. If it is interrupted, run it again.
     """
-    from faunadb.cli.backup.run import run_prune_backups  # noqa: PLC0415 - keeps --help fast
-
     run_prune_backups(options)
 
 
@@ -637,8 +623,6 @@ def archive(**options: Any) -> None:
     The archive enables point-in-time recovery. The command runs until it receives SIGTERM or
     SIGINT.
     """
-    from faunadb.cli.backup.archive import run_archive  # noqa: PLC0415 - keeps --help fast
-
     run_archive(options)
 
 
@@ -664,6 +648,4 @@ def replay(**options: Any) -> None:
     `faunadb status` on the leader shows the progress. The command runs until it receives SIGTERM or
     SIGINT, and does nothing while the cluster is a primary.
     """
-    from faunadb.cli.backup.archive import run_replay  # noqa: PLC0415 - keeps --help fast
-
     run_replay(options)

@@ -19,7 +19,7 @@ import signal
 import sys
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from msgspec import Struct
 
@@ -43,7 +43,6 @@ from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import configure_collector, configure_malloc
 from faunadb.server.process.system import SystemRandom
 
-Result = TypeVar("Result", bound=Struct | dict[str, Any])
 USAGE_ERRORS = ("no_match", "ambiguous_cluster", "data_loss")
 CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
@@ -63,7 +62,7 @@ def fail_without_backup(cluster_id: str, backup_id: str) -> NoReturn:
     fail(1, "no_backup", f"{why}; check both IDs with faunadb backup list", is_permanent=True)
 
 
-def run_command(
+def run_command[Result: Struct | dict[str, Any]](
     command: str,
     options: StoreSettings,
     work: Callable[[BackupContext], Result],

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -22,7 +22,6 @@ from faunadb.server.settings import Address
 
 LATEST = "latest"
 Values = Mapping[str, Any]  # as click passes them
-_Settings = TypeVar("_Settings")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -242,7 +241,7 @@ class ReplaySettings(LogCopySettings):
     delay: int
 
 
-def parse_settings(kind: type[_Settings], values: Values) -> _Settings:
+def parse_settings[Settings](kind: type[Settings], values: Values) -> Settings:
     """Convert the options of a command. Exit with the usage error code if one is invalid."""
     try:
         converted = {

@@ -12,6 +12,7 @@ from faunadb.cli.groups import Group
 from faunadb.cli.options import option_group, retry_option
 from faunadb.cli.output import output_option
 from faunadb.fql.wire.bulk import BATCH_SIZE_MAX
+lazy from faunadb.cli.bulk.run import Options, run_bulk
 
 BULK_HELP = """Update or delete any number of documents, in batches.
 
@@ -60,8 +61,6 @@ update_options = option_group(
 
 def run(connection: Connection, values: dict[str, Any]) -> None:
     """Run with the values of `update_options` or `delete_options`."""
-    from faunadb.cli.bulk.run import Options, run_bulk  # noqa: PLC0415 - see the note above
-
     everything: bool = values.pop("everything")
     options = Options(**values)
     if everything == bool(options.where.strip()):

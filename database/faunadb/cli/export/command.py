@@ -13,6 +13,10 @@ import click
 from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.options import option_group, store_access_options
 from faunadb.cli.output import ProgressLine, output_option, show_result
+lazy from faunadb.backup.stores import cloud_store, object_store
+lazy from faunadb.cli.export.source import ExportSource
+lazy from faunadb.cli.export.writer import write_export
+lazy from faunadb.server.process.log import Logger
 
 if TYPE_CHECKING:
     from faunadb.cli.export.writer import Manifest
@@ -50,11 +54,6 @@ def run_export(
     store_ca_file: Path | None,
 ) -> None:
     """Export a database and print a summary. Raises `click.ClickException`."""
-    from faunadb.backup.stores import cloud_store, object_store  # noqa: PLC0415 - see the note
-    from faunadb.cli.export.source import ExportSource  # noqa: PLC0415
-    from faunadb.cli.export.writer import write_export  # noqa: PLC0415
-    from faunadb.server.process.log import Logger  # noqa: PLC0415
-
     if not destination:
         raise click.UsageError("DESTINATION must not be empty")
     url = destination if "://" in destination else Path(destination).resolve().as_uri()
@@ -85,13 +84,13 @@ def run_export(
         click.echo("Warning: Only the root secret can export the disabled databases.", err=True)
 
 
-def _contents(manifest: "Manifest") -> dict[str, Any]:
+def _contents(manifest: Manifest) -> dict[str, Any]:
     counts = dict(manifest.document_counts)
     credentials = counts.pop("Credential")
     return {"snapshot_ts": manifest.snapshot_ts, "documents": counts, "credentials": credentials}
 
 
-def _show_summary(destination: str, manifests: dict[str, "Manifest"]) -> None:
+def _show_summary(destination: str, manifests: dict[str, Manifest]) -> None:
     contents = {path: _contents(manifest) for path, manifest in manifests.items()}
     lines = []
     for path, each in contents.items():

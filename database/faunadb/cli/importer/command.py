@@ -14,6 +14,8 @@ from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.options import option_group, retry_option, store_access_options, typed
 from faunadb.cli.output import output_option
 from faunadb.server.process.memory import configure_collector
+lazy from faunadb.cli.importer.choices import Choices
+lazy from faunadb.cli.importer.run import Options, run_import
 
 
 def _or_empty(_context: click.Context, _option: click.Parameter, value: str | None) -> str:
@@ -144,9 +146,6 @@ import_options = option_group(
 
 def run(connection: Connection, values: dict[str, Any]) -> NoReturn:
     """Import with the values of `import_options`, and exit."""
-    from faunadb.cli.importer.choices import Choices  # noqa: PLC0415 - see the note above
-    from faunadb.cli.importer.run import Options, run_import  # noqa: PLC0415 - see the note above
-
     options = typed(Options, values | {"choices": typed(Choices, values)})
     if options.schema and options.no_schema:
         raise click.UsageError("--schema and --no-schema are mutually exclusive")

@@ -85,7 +85,7 @@ class _Field:
     types: Counter[str] = field(default_factory=Counter)
     samples: dict[str, str] = field(default_factory=dict)  # by type, and by look
     looks: Counter[str] = field(default_factory=Counter)  # what its first strings resemble
-    members: dict[str, "_Field"] = field(default_factory=dict)  # "[]" stands for the elements
+    members: dict[str, _Field] = field(default_factory=dict)  # "[]" stands for the elements
     targets: set[tuple[str, int]] = field(default_factory=set)  # of its first references
     keys: set[int] = field(default_factory=set)  # the IDs that its first ObjectIds would have
     wrapper: str = ""

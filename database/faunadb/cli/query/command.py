@@ -14,6 +14,7 @@ from faunadb.cli.groups import Group, examples
 from faunadb.cli.options import Duration, option_group
 from faunadb.cli.output import output_option
 from faunadb.node.activity.models import ID_PATTERN, INTERVAL_S_MAX, ROWS_MAX
+lazy from faunadb.cli.query.report import report
 
 QUERY_HELP = """Find and cancel expensive queries.
 
@@ -76,8 +77,6 @@ ACTIONS = {
 
 def run(action: str, connection: Connection, **fields: Any) -> None:
     """Run one of `ACTIONS` with the values of its options."""
-    from faunadb.cli.query.report import report  # noqa: PLC0415 - see the note above
-
     report(connection, action, fields)
 
 

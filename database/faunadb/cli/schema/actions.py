@@ -110,7 +110,7 @@ def push(
         staged = _await_push(database, files, preview)
         try:
             _approve(staged, preview, is_confirmed=is_confirmed, fail_on_warnings=fail_on_warnings)
-        except (click.ClickException, click.Abort):
+        except click.ClickException, click.Abort:
             database.abandon(staged.version)
             raise
         if staged.status != "none":  # Otherwise another client has committed the same files.

@@ -5,15 +5,12 @@ it cannot apply a change that differs from the one that the user saw.
 """
 
 from http import HTTPStatus
-from typing import TypeVar
 
 import httpx
 import msgspec
 
 from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused, decode_response
 from faunadb.cli.schema.directory import Files
-
-_Result = TypeVar("_Result")
 
 
 class SchemaChanged(RequestFailed):
@@ -181,9 +178,9 @@ class SchemaClient(ClusterClient):
     def abandon(self, version: int) -> None:
         self._call("POST", f"staged/abandon?version={version}", Version)
 
-    def _call(
-        self, method: str, path: str, result: type[_Result], files: Files | None = None
-    ) -> _Result:
+    def _call[Result](
+        self, method: str, path: str, result: type[Result], files: Files | None = None
+    ) -> Result:
         parts = {name: (None, text) for name, text in (files or {}).items()}
         form = httpx.Request(method, "/", files=parts)
         try:

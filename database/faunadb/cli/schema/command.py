@@ -16,6 +16,7 @@ from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.options import Decorator, option_group, retry_option
 from faunadb.cli.output import output_option
+lazy from faunadb.cli.schema import actions, client, generation
 
 SCHEMA_HELP = """Keep the schema of a database in a directory of .fsl files.
 
@@ -48,8 +49,6 @@ class Subcommand:
 
     def run(self, connection: Connection, retry_s: int, **options: Any) -> None:
         """Run with the values of `options`."""
-        from faunadb.cli.schema import actions, client  # noqa: PLC0415 - see the note above
-
         database = client.SchemaClient(connection, retry_s)
         try:
             getattr(actions, self.name)(database, **options)
@@ -149,6 +148,4 @@ def generate(**options: Any) -> None:
     The output has the types of the documents, and a typed call for each function and each named
     query. No server is needed.
     """
-    from faunadb.cli.schema import generation  # noqa: PLC0415 - see the note above
-
     generation.generate(**options)

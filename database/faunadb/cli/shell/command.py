@@ -11,6 +11,8 @@ import click
 
 from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.options import Duration, option_group
+lazy from faunadb.cli.shell.prompt import run_prompt
+lazy from faunadb.cli.shell.session import Session
 
 INTERRUPTED = 130
 _CALLER = re.compile(r"@role/\w+|@doc/\w+/-?\d+", re.ASCII)
@@ -84,8 +86,6 @@ shell_options = option_group(
 
 def run_shell(connection: Connection, options: ShellOptions) -> int:
     """Run the query, the queries on standard input, or the prompt. Return the exit code."""
-    from faunadb.cli.shell.session import Session  # noqa: PLC0415 - see the package's note
-
     output_format = options.output_format or ("fql" if sys.stdout.isatty() else "json")
     query = options.command if options.query is None else options.query
     if options.run_as is not None:
@@ -107,8 +107,6 @@ def run_shell(connection: Connection, options: ShellOptions) -> int:
                 return 1
         except KeyboardInterrupt:
             return INTERRUPTED
-        from faunadb.cli.shell.prompt import run_prompt  # noqa: PLC0415 - slow, and rarely needed
-
         run_prompt(session, None if options.no_history else _history_path())
         return 0
 

@@ -35,7 +35,7 @@ class _Value:
     signature: str = ""
     element: str = ""
 
-    def resolve(self) -> "_Value":
+    def resolve(self) -> _Value:
         """Reduce a signature such as `() => Set<Book>` to the type that it yields."""
         found = _RESULT.match(self.signature.rpartition("=>")[2].strip())
         if found is None:

@@ -19,6 +19,7 @@ from faunadb.cli.shell.sender import Sender
 from faunadb.cli.shell.table import format_table
 from faunadb.fql.wire.plans import read_name
 from faunadb.model.schema import SystemCollection
+lazy from faunadb.cli.shell import describe
 
 RESPONSE_GRACE_S = 5.0  # lets the server report a timeout itself
 ENVIRONMENT_TIMEOUT_S = 5.0
@@ -121,7 +122,7 @@ class Session:
                     timeout=ENVIRONMENT_TIMEOUT_S,
                 )
                 self._environment = response.raise_for_status().json()["environment"]
-            except (httpx.HTTPError, ValueError, KeyError, TypeError):
+            except httpx.HTTPError, ValueError, KeyError, TypeError:
                 return None
         return self._environment
 
@@ -174,8 +175,6 @@ class Session:
         self._environment = None
 
     def _describe(self, name: str = "") -> None:
-        from faunadb.cli.shell import describe  # noqa: PLC0415 - slow, and rarely needed
-
         files = self._schema_files()
         if not name:
             _print_table(describe.list_definitions(files))
@@ -198,7 +197,7 @@ class Session:
             return dict(response.raise_for_status().json()["contents"])
         except httpx.RequestError as error:
             raise _Failed(f"error: {self.connection.describe_failure(error)}") from None
-        except (httpx.HTTPStatusError, ValueError, KeyError, TypeError):
+        except httpx.HTTPStatusError, ValueError, KeyError, TypeError:
             raise _Failed(
                 f"error: cannot read the schema (status {response.status_code}). The secret needs "
                 "the role admin, server or server-readonly."
@@ -275,7 +274,7 @@ def _decode(response: httpx.Response, connection: Connection) -> dict[str, Any]:
         raise _Failed(f"error: {connection.describe_rejection()}")
     try:
         body = response.json()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         body = None
     if not isinstance(body, dict) or not body.keys() & {"data", "error"}:
         raise _Failed(

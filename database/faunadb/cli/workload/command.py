@@ -12,6 +12,7 @@ from faunadb.cli.groups import Group
 from faunadb.cli.options import Duration, option_group
 from faunadb.cli.output import output_option
 from faunadb.cli.workload import CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT
+lazy from faunadb.cli.workload.run import VERBS
 
 WORKLOAD_HELP = """Run a sample application, measure it and check its data.
 
@@ -105,8 +106,6 @@ run_options = option_group(
 
 def execute(verb: str, connection: Connection, **options: Any) -> None:
     """Run the command `verb` with the values of its options."""
-    from faunadb.cli.workload.run import VERBS  # noqa: PLC0415 - see the note above
-
     VERBS[verb](connection, **options)
 
 

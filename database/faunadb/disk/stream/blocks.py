@@ -1,7 +1,7 @@
 """The blocks of a streamed snapshot, and their encoding."""
 
 import struct
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -14,7 +14,6 @@ LENGTH = struct.Struct(">I")  # precedes each block in a download
 BLOCK_BYTES_MAX = 32 * 1024 * 1024  # a block ends with the pair that reaches its limit
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 _Key = Annotated[bytes, msgspec.Meta(min_length=1, max_length=KEY_BYTES_MAX)]
-_Message = TypeVar("_Message")
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
@@ -80,7 +79,7 @@ def encode(message: object) -> bytes:
     return bytes((FORMAT,)) + msgspec.msgpack.encode(message)
 
 
-def decode(data: bytes | memoryview, kind: type[_Message]) -> _Message:
+def decode[Message](data: bytes | memoryview, kind: type[Message]) -> Message:
     """Decode the result of `encode`. Raises `Malformed`, also for another format version."""
     if data[:1] != bytes((FORMAT,)):
         raise Malformed(

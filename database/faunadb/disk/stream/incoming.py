@@ -109,7 +109,7 @@ class IncomingState:
         if self._engine is None:
             try:
                 self._reopen()
-            except (Corrupt, Malformed, OSError):
+            except Corrupt, Malformed, OSError:
                 self.discard()
         self.offered_bytes = offer.size_bytes
         with self._discarding_on_error():
@@ -236,7 +236,7 @@ class IncomingState:
     def _discarding_on_error(self) -> Iterator[None]:
         try:
             yield
-        except (Corrupt, OSError):
+        except Corrupt, OSError:
             if self._receiver is not None:
                 self._restarts = self._receiver.received.position.restarts + 1
             self.discard()

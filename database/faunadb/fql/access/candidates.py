@@ -50,7 +50,7 @@ def with_filters(source: SetValue, filters: Sequence[WhereSet]) -> SetValue:
     return source
 
 
-def lookups_of(scan: AllSet, plan: Plan | None) -> "Lookups | None":
+def lookups_of(scan: AllSet, plan: Plan | None) -> Lookups | None:
     """Return the lookups of `plan` in place of `scan`, or None if a call could not make them."""
     if plan is None or not is_plain(plan) or scan.lower is not None or scan.upper is not None:
         return None

@@ -30,7 +30,7 @@ class Descending:
     def __init__(self, key: Any) -> None:
         self.key = key
 
-    def __lt__(self, other: "Descending") -> bool:
+    def __lt__(self, other: Descending) -> bool:
         return bool(other.key < self.key)
 
     def __eq__(self, other: object) -> bool:

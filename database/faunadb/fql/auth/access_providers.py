@@ -17,7 +17,7 @@ Note: a database's global ID is easy to guess. It identifies the audience and is
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 import msgspec
@@ -33,7 +33,6 @@ AUDIENCE = "https://db.fauna.com/db/"
 _ALPHABET = "ybndrfg8ejkmcpqxot1uwisza345h769"  # z-base-32
 _GLOBAL_ID_LENGTH = 13  # Characters that encode 64 bits: the database number, then 32 random bits.
 _DEPTH_MAX = 64
-V = TypeVar("V", bound=View)
 
 
 class JwtClaims(msgspec.Struct, frozen=True):
@@ -75,7 +74,7 @@ def parse_jwt_claims(payload: bytes) -> JwtClaims | None:
     """Parse a JWT payload. Return None if it is malformed or lacks a required claim."""
     try:
         return msgspec.json.decode(payload, type=JwtClaims)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
 
 
@@ -90,7 +89,7 @@ def audience_database(name: str) -> int | None:
     return value >> 33
 
 
-def token_database(root: V, claims: JwtClaims) -> V | None:
+def token_database[V: View](root: V, claims: JwtClaims) -> V | None:
     """Return the view of the database that `aud` names, or None unless it names exactly one."""
     audiences = [claims.aud] if isinstance(claims.aud, str) else claims.aud
     names = [name for name in audiences if name.startswith(AUDIENCE)]
@@ -101,19 +100,19 @@ def token_database(root: V, claims: JwtClaims) -> V | None:
     return accepting_database(root, names[0]) if len(names) == 1 else None
 
 
-def accepting_database(root: V, name: str) -> V | None:
+def accepting_database[V: View](root: V, name: str) -> V | None:
     """Return the newest database with this audience that is not disabled, or None."""
     holders = audience_holders(root, name)
     return next((each for each in holders if mode_on_path(each.ancestors) != DISABLED), None)
 
 
-def audience_owner(root: V, name: str) -> V | None:
+def audience_owner[V: View](root: V, name: str) -> V | None:
     """Return the database that accepts an audience, or else the disabled one that had it last."""
     last = _holders_among(root, name, _holder_numbers(root, name)[:1])
     return accepting_database(root, name) or next(last, None)
 
 
-def audience_holders(root: V, name: str) -> Iterator[V]:
+def audience_holders[V: View](root: V, name: str) -> Iterator[V]:
     """Yield the existing databases that have an audience, newest first."""
     return _holders_among(root, name, _holder_numbers(root, name))
 
@@ -127,7 +126,7 @@ def _holder_numbers(root: View, name: str) -> list[int]:
     return [*dict.fromkeys([*heirs, original])]
 
 
-def _holders_among(root: V, name: str, numbers: list[int]) -> Iterator[V]:
+def _holders_among[V: View](root: V, name: str, numbers: list[int]) -> Iterator[V]:
     for number in numbers:
         database = root.database(number)
         if database is not None and audience(database) == name:
@@ -147,7 +146,9 @@ def find_provider(view: View, issuer: str) -> Document | None:
     return None
 
 
-def authenticate_jwt(view: V, claim: SecretClaim, now_us: int) -> tuple[V, Document] | None:
+def authenticate_jwt[V: View](
+    view: V, claim: SecretClaim, now_us: int
+) -> tuple[V, Document] | None:
     """Return the view of the JWT's database and its access provider, or None if it is invalid.
 
     It must be valid at the snapshot time, or at `now_us` if that is later.
@@ -173,7 +174,7 @@ def jwt_payload(claim: SecretClaim | None) -> dict[str, Any] | None:
         return None
     try:
         payload = _to_fql_value(msgspec.json.decode(claim.payload), 0)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     return payload if isinstance(payload, dict) else None
 

@@ -69,7 +69,7 @@ def decode_secret(text: str) -> SecretClaim | None:
         return None
     try:
         raw = decode_base64url(text)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
     if raw.startswith(_KEY_PREFIX) and len(raw) == 10 + RANDOM_BYTES:
         return SecretClaim("key", int.from_bytes(raw[2:10], "big"), secret_hash(raw[10:]))

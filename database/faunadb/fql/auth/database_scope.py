@@ -19,7 +19,6 @@ would reveal to an unauthenticated client which databases exist.
 
 import hmac
 from collections.abc import Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -32,10 +31,9 @@ from faunadb.model.limits import DISABLED, mode_on_path
 from faunadb.model.schema import Document, SystemCollection
 
 DATABASE_DEPTH_MAX = 10  # Each level adds two lookups to every request below it.
-V = TypeVar("V", bound=View)
 
 
-def select_database(
+def select_database[V: View](
     view: V, claim: SecretClaim | None, path: Sequence[str], now_us: int = 0
 ) -> tuple[V, Document | None]:
     """Return the view of the request's database, and the verified key or token.
@@ -52,7 +50,7 @@ def select_database(
     return database, secret
 
 
-def _select_by_claim(
+def _select_by_claim[V: View](
     view: V, claim: SecretClaim, path: Sequence[str], now_us: int
 ) -> tuple[V, Document]:
     if claim.kind == "jwt":
@@ -102,7 +100,7 @@ def _verify_secret(view: View, claim: SecretClaim) -> Document:
     return document
 
 
-def _descend(view: V, path: Sequence[str]) -> V:
+def _descend[V: View](view: V, path: Sequence[str]) -> V:
     for name in path:
         child_view = view.child(name)
         if child_view is None:

@@ -380,7 +380,9 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
     """Merge `data` into a definition or secret, or `replace` all of its fields except `keep`."""
     check_write_allowed(rt, "replace" if replace else "update", "write", doc.coll)
     document = version_to_replace(rt, doc)
-    hidden = {key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS}
+    hidden: dict[str, Any] = {
+        key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS
+    }
     base = {key: value for key, value in document.data.items() if key not in _INTERNAL_FIELDS}
     merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
     for kept in ("global_id", "audience", "mode_ts", "restored", *keep):

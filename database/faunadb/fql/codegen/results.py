@@ -156,7 +156,7 @@ class ResultTypes(SchemaTypes):
         self.work.used = 0
         try:
             return infer(_ResultInference(self))
-        except (WorkExceeded, RecursionError):
+        except WorkExceeded, RecursionError:
             return ANY
 
 

@@ -37,7 +37,7 @@ class Default(NamedTuple):
 
     name: str
     code: StoredCode | None
-    nested: "tuple[Default, ...] | None"
+    nested: tuple[Default, ...] | None
 
 
 @dataclass(frozen=True, slots=True)

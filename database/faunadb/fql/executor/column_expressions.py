@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence, Sized
 from functools import partial
 from itertools import chain, compress, repeat
 from operator import attrgetter, not_
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from faunadb.fql.executor import subqueries
 from faunadb.fql.executor.batches.calls import Memo, call_each, invoke
@@ -61,8 +61,6 @@ from faunadb.fql.syntax.simple import THIS, placeholder_name
 
 NULL_MEMBERS = ("id", "coll", "exists", "toString", "name")  # A missing document may have these.
 _NOT_KNOWN = object()
-C = TypeVar("C")
-P = TypeVar("P", bound=Sized)
 
 
 class ColumnCode(BatchBody):
@@ -95,7 +93,7 @@ class ColumnCode(BatchBody):
         return evaluate(rt, Frame(code, memo, columns[-1].size, variables), self.body)
 
 
-class BaseFrame(Generic[C, P]):
+class BaseFrame[C, P: Sized]:
     """The variables of `size` rows. Others are those of the rows at `places` of the `parent`.
 
     `C` is the type of a column, and `P` that of a selection of its rows.
@@ -109,12 +107,12 @@ class BaseFrame(Generic[C, P]):
         memo: Memo,
         size: int,
         variables: dict[str, C],
-        parent: "BaseFrame[C, P] | None" = None,
+        parent: BaseFrame[C, P] | None = None,
         places: P | None = None,
     ) -> None:
         self.code = code
         self.memo = memo
-        self.size = size
+        self.size: int = size
         self.variables = variables
         self.parent = parent
         self.places = places

@@ -206,7 +206,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     try:
         raw = base64.b64decode(token, validate=True)
         body = _cipher(rt.context.cursor_key).decrypt(raw, None)
-    except (binascii.Error, ValueError, InvalidTag):
+    except binascii.Error, ValueError, InvalidTag:
         raise invalid_cursor() from None
     try:
         decoded: Any = decode_value(body)
@@ -214,7 +214,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         snapshot, size, position, tree, held, *flags = page  # A later version may add elements.
     except RecursionError:
         raise  # The cursor is authentic, so the query has used up the stack.
-    except (Malformed, ValueError, TypeError):
+    except Malformed, ValueError, TypeError:
         raise invalid_cursor() from None
     if (version, token_kind, scope, incarnation) != (
         VERSION, kind, rt.schema.scope, rt.context.incarnation,

@@ -22,7 +22,7 @@ class Sample:
         self._runs: list[Sequence[float]] = []
         self._nan_count = 0
 
-    def add_run(self, run: "array[float]", nan_count: int) -> None:
+    def add_run(self, run: array[float], nan_count: int) -> None:
         """Add sorted numbers, and that many NaNs."""
         self._nan_count += nan_count
         if len(run) > _SHORT_RUN_VALUES:

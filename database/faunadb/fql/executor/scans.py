@@ -72,7 +72,7 @@ def authorized_entries(
             yield doc, [values, doc_id]
 
 
-def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> "IndexScan":
+def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> IndexScan:
     """Return a scan of entries that cover no field."""
     return IndexScan(rt, reader, coll, at, _NO_FIELDS, ())
 

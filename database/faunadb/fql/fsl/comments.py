@@ -51,7 +51,7 @@ def _spans(node: Any, place: _Place) -> Iterator[tuple[_Place, Span]]:
     members = _members(node)
     if members is None:
         return
-    counts = Counter[Hashable]()
+    counts = Counter[object]()
     for member in members:
         key = type(member), _name(member)
         counts[key] += 1

@@ -238,5 +238,5 @@ def _date(moment: datetime) -> Date:
 def _parsed(text: str, time_format: str) -> datetime | None:
     try:
         return datetime.strptime(text, time_format)  # noqa: DTZ007 - `_time` adds the zone
-    except (ValueError, re.error):
+    except ValueError, re.error:
         return None

@@ -11,7 +11,7 @@ The format of an exported document is recognized by its `coll`:
 
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -34,7 +34,6 @@ from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.model.times import parse_time
 from faunadb.model.values import LONG_MAX, LONG_MIN, Fields, Ref, Time
 
-_Metadata = TypeVar("_Metadata", int, Time)
 _STRINGS = frozenset({str})
 _ROW_ID = re.compile(r"(0|[1-9][0-9]{0,18})(?:\.0)?")  # pandas writes 7.0 in a column with a gap.
 _NON_FINITE = re.compile(rb"[:,\[]\s*(NaN|-?Infinity)\s*[,\]}]")  # as Python's `json` writes them
@@ -62,7 +61,7 @@ def exported_id(line: bytes) -> int | None:
     """Return the ID of the document or the row on a line, or None if that cannot be read."""
     try:
         json = _unwrapped(decode_json(line))
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None
     value = json.get("id") if type(json) is dict else None
     return _row_id(value_text(value).strip()) if (found := parse_id(value)) is None else found
@@ -237,9 +236,9 @@ class RecordDecoder:
             self._require_exact_numbers()
         return Record(doc_id, fields, ttl, None, is_exported=False)
 
-    def _take_metadata(
-        self, json: dict[str, Any], name: str, parse: Callable[[str], _Metadata | None]
-    ) -> _Metadata | None:
+    def _take_metadata[Metadata: (int, Time)](
+        self, json: dict[str, Any], name: str, parse: Callable[[str], Metadata | None]
+    ) -> Metadata | None:
         """Remove a field from a row and return it, unless it cannot be the metadata `name`."""
         if json[name] in (None, ""):
             return None

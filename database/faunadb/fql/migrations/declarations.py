@@ -38,7 +38,7 @@ class Declaration(msgspec.Struct, frozen=True):
     type_text: str
     path: FieldPath = ()
     default: str | None = None
-    members: "Mapping[str, Declaration]" = {}
+    members: Mapping[str, Declaration] = {}
 
     @property
     def is_object(self) -> bool:

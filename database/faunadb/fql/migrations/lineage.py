@@ -28,30 +28,30 @@ class Field:
     Otherwise it stays in `parent` under `name`.
     """
 
-    parent: "Field | None" = None
+    parent: Field | None = None
     name: str = ""
     receives_conflicts: bool = False
     """True if the field is the target of a `move_conflicts` or `move_wildcard`."""
     backfills: list[Statement] = field(default_factory=list)
     dropped_by: Statement | None = None
-    split_into: "Sequence[Field]" = ()
+    split_into: Sequence[Field] = ()
     overwritten_by: Statement | None = None
-    replacement: "Field | None" = None
+    replacement: Field | None = None
     """The field that `overwritten_by` put in this field's place."""
-    members: "dict[str, Field]" = field(default_factory=dict)
+    members: dict[str, Field] = field(default_factory=dict)
     """The nested fields that are tracked, by their current names."""
-    initial_members: "dict[str, Field]" = field(default_factory=dict)
+    initial_members: dict[str, Field] = field(default_factory=dict)
     """The fields that had those names before any statement changed them."""
     schema: Declaration | None = None
     """The submitted schema. Set on the document only."""
 
-    def member(self, name: str) -> "Field":
+    def member(self, name: str) -> Field:
         """Return the nested field that currently has `name`, and track it from now on."""
         if name not in self.members:
             self.members[name] = self.initial_members[name] = Field(self, name)
         return self.members[name]
 
-    def attach(self, name: str, member: "Field") -> None:
+    def attach(self, name: str, member: Field) -> None:
         self.members[name] = member
         member.parent = self
         member.name = name

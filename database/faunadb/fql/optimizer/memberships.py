@@ -106,7 +106,7 @@ class _Evaluator:
         try:
             if type(value := self._value(node, variables)) is _Dependent:
                 return self._logic(*value)
-        except (QueryError, _Unsupported):
+        except QueryError, _Unsupported:
             return None
         return None if value is True else AnyOf(())
 

@@ -272,7 +272,7 @@ class IndexPlanner(Planner):
 
     def _question(
         self, rt: Runtime, source: SetValue, report: Report, binding: Binding | None
-    ) -> "tuple[_Selection, list[totals.Question]] | None":
+    ) -> tuple[_Selection, list[totals.Question]] | None:
         source, report = with_selector(source, report)
         selection = self._selection(rt, source, binding)
         if selection is None or not (questions := selection.questions(report)):
@@ -303,7 +303,7 @@ class IndexPlanner(Planner):
 
     def _selection(
         self, rt: Runtime, source: SetValue, binding: Binding | None = None
-    ) -> "_Selection | None":
+    ) -> _Selection | None:
         """Return `source` as filters on a user collection or an index, or None if it is not."""
         filters: list[WhereSet] = []
         while type(source) is WhereSet and len(filters) < FILTERS_MAX:

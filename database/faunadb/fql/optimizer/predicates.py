@@ -15,7 +15,7 @@ The read set of that view has everything that the cache holds. See safety rule 3
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from faunadb.cache import code_bytes, memoized
 from faunadb.fql.executor.batches.documents import Documents
@@ -44,7 +44,6 @@ KEY_CHARS_MAX = 256
 # A time is not among them, because an index also holds a pending `TransactionTime` as one.
 _KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Ref, Uuid})
 _UNKNOWN, _UNEQUAL = object(), object()  # A field with any value, and one that equals nothing.
-T = TypeVar("T")
 
 
 class _Undecided(Exception):
@@ -113,7 +112,7 @@ class PredicateCache(SharedPredicateWork):
             self._size, self._bytes_end = 0, view.bytes_read + READ_BYTES_MAX
         return self._entries
 
-    def _once(self, rt: Runtime, key: Hashable, compute: Callable[..., T], *args: Any) -> T:
+    def _once[T](self, rt: Runtime, key: Hashable, compute: Callable[..., T], *args: Any) -> T:
         entries = self._current(rt)
         if key not in entries:
             entries[key] = compute(*args)
@@ -123,7 +122,7 @@ class PredicateCache(SharedPredicateWork):
 
     # ------------------------------------------------------------ reads
 
-    def read(self, rt: Runtime, coll: int, key: Hashable, read: Callable[[], T]) -> T:
+    def read[T](self, rt: Runtime, coll: int, key: Hashable, read: Callable[[], T]) -> T:
         """Return the result of `read`, which depends only on `key` and the documents of `coll`."""
         if coll < USER_COLLECTION_MIN or rt.redefined:
             return read()

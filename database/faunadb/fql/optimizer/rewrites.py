@@ -6,7 +6,7 @@ fails, the read is therefore repeated as it was written, which decides the resul
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.scans import is_stored_field
@@ -31,10 +31,9 @@ from faunadb.fql.syntax.simple import FieldPath, is_cheap
 from faunadb.model.schema import CollectionDefinition
 
 METHODS_MAX = 8  # The last methods of a set that are examined.
-T = TypeVar("T")
 
 
-def filtering_first(rt: Runtime, source: SetValue, read: Callable[[SetValue], T]) -> T:
+def filtering_first[T](rt: Runtime, source: SetValue, read: Callable[[SetValue], T]) -> T:
     """Return `read(source)`, with each `where` that an index serves moved before `order`."""
     moved = _filters_first(rt, source, METHODS_MAX)
     if moved is source:
@@ -168,7 +167,7 @@ def _is_known(rt: Runtime, condition: Condition) -> bool:
     )
 
 
-def _attempt(rt: Runtime, rewritten: Callable[[], T], written: Callable[[], T]) -> T:
+def _attempt[T](rt: Runtime, rewritten: Callable[[], T], written: Callable[[], T]) -> T:
     logged = len(rt.log)
     try:
         return rewritten()

@@ -156,7 +156,7 @@ class Plan:
 class Union(NamedTuple):
     """The documents that any of `branches` finds."""
 
-    branches: "tuple[Race, ...]"
+    branches: tuple[Race, ...]
 
 
 class Race(NamedTuple):

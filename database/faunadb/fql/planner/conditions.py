@@ -96,11 +96,11 @@ class Guard(msgspec.Struct, frozen=True, gc=False):
 
 
 class AllOf(msgspec.Struct, frozen=True, gc=False):
-    parts: "tuple[Condition, ...]"
+    parts: tuple[Condition, ...]
 
 
 class AnyOf(msgspec.Struct, frozen=True, gc=False):
-    parts: "tuple[Condition, ...]"
+    parts: tuple[Condition, ...]
 
 
 Condition = Comparison | Guard | AllOf | AnyOf | None  # None stands for any other test.

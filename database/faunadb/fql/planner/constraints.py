@@ -5,7 +5,7 @@ index: `choice.py` finds the lookups for one, and `admits` tests a single docume
 """
 
 import math
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -75,7 +75,7 @@ class Formula(msgspec.Struct, frozen=True, eq=False):
     """
 
     constraints: tuple[Constraint, ...] = ()
-    choices: "tuple[tuple[Formula, ...], ...]" = ()
+    choices: tuple[tuple[Formula, ...], ...] = ()
     is_exact: bool = False
 
     @property
@@ -216,7 +216,7 @@ def _matches(pattern: Pattern, value: Value) -> bool:
     return type(value) is dict
 
 
-def member_key(value: Value) -> Hashable:
+def member_key(value: Value) -> tuple[object, ...]:
     """Return a key that scalar values share only if their encodings are equal."""
     if type(value) is Ref:
         return Ref, value.coll, value.id  # It is hashed and compared without a Python call.

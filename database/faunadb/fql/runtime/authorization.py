@@ -21,7 +21,7 @@ Note: predicates consume the query's steps. Running out raises `OverBudget` and 
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -68,7 +68,6 @@ _OWNER_ACTIONS: dict[int, tuple[str, ...]] = {
     SystemCollection.CREDENTIAL: ("read",),
 }
 _PAST_EPOCH = -2  # No query has it, so none uses a version that `Past.runtime` cached on a `Doc`.
-T = TypeVar("T")
 
 
 class Grant(msgspec.Struct, frozen=True):
@@ -366,7 +365,7 @@ def could_call_in_past(rt: Runtime, function: FunctionDefinition, args: Sequence
     return grant.always or (_is_data(rt, args) and _in_past(rt, _grant_allows, grant, args))
 
 
-def as_on_first_page(rt: Runtime, at: int | None, function: Callable[..., T], *args: Any) -> T:
+def as_on_first_page[T](rt: Runtime, at: int | None, function: Callable[..., T], *args: Any) -> T:
     """Call `function` with the runtime of `rt.past` if `at` is its time, or else with `rt`."""
     if rt.past is None or rt.past_snapshot is not None or at != rt.past.runtime.view.snapshot_ts:
         return function(rt, *args)
@@ -424,7 +423,7 @@ def _could_read(then: Runtime, doc: Doc, document: Document, current: Schema) ->
     return _allows_version(then, grant, predicate_document(then, doc, document))
 
 
-def _in_past(rt: Runtime, function: Callable[..., T], *args: Any) -> T:
+def _in_past[T](rt: Runtime, function: Callable[..., T], *args: Any) -> T:
     """Call `function` with the runtime of `rt.past`, as the current context was at that time."""
     assert rt.past is not None
     (roles, token, payload), then, context = rt.past.privileges, rt.past.runtime, rt.context
@@ -546,7 +545,7 @@ def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
         rt.is_batched = is_batched
 
 
-def as_predicate(rt: Runtime, function: Callable[..., T], *args: Any) -> T:
+def as_predicate[T](rt: Runtime, function: Callable[..., T], *args: Any) -> T:
     """Call `function` read-only with the `server` role on the current snapshot, without a log."""
     saved = rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints
     outer = rt.past_snapshot, rt.in_predicate

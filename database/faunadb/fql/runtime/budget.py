@@ -21,7 +21,6 @@ stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Wit
 recursive query is over budget just like a long one.
 """
 
-import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -33,8 +32,9 @@ if TYPE_CHECKING:
     from faunadb.fql.runtime.login_budget import LoginBudget
 
 RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames each, plus a margin.
-# From Python 3.14 on, C code such as a JSON decoder ignores that limit and may fill the stack.
-STACK_BYTES_DEEP = (512 if sys.version_info < (3, 14) else 64) * 1024 * 1024
+STACK_BYTES_DEEP = (
+    64 * 1024 * 1024
+)  # C code such as a JSON decoder ignores that limit and fills it.
 FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
 STEPS_ON_LOOP = 4_000  # What an evaluation on the event loop holds at a time: about 1 ms.
 RESERVE_STEPS = 3_000_000  # A query draws further steps from these. Its time usually ends first.
@@ -152,7 +152,7 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     has_read_ahead: bool = False  # The query may have spent steps on rows that it did not need.
     exact_stats: bool = True  # `Runtime.exact_stats` at the end of the evaluation.
     first_memory_bytes: int = 0  # at the first refill
-    login: "LoginBudget | None" = None  # a further limit, if the request is a login
+    login: LoginBudget | None = None  # a further limit, if the request is a login
 
     def refill(self, steps_left: int, data_steps: int) -> int:
         """Return `steps_left` with steps from the reserve. Raises `OverBudget`.

@@ -32,7 +32,7 @@ class Column:
             self._kinds = set(map(type, self._values))
         return self._kinds
 
-    def take(self, places: Places) -> "Column":
+    def take(self, places: Places) -> Column:
         """Return the rows at `places`, which may repeat and may have any order."""
         kinds = self._kinds
         return Column(selected(self._values, places), kinds if kinds and len(kinds) == 1 else None)

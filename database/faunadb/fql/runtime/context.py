@@ -18,9 +18,9 @@ _RENEWED_CLAIMS = dict.fromkeys(("iat", "nbf", "exp", "jti"))
 class ReadTime(int):
     """The time of an `at` expression in microseconds. Its `author` needs `history_read` too."""
 
-    author: "Context"
+    author: Context
 
-    def __new__(cls, micros: int, author: "Context") -> Self:
+    def __new__(cls, micros: int, author: Context) -> Self:
         time = super().__new__(cls, micros)
         time.author = author
         return time
@@ -68,7 +68,7 @@ class Context(msgspec.Struct, frozen=True):
     cursor_key: bytes = bytes(32)
     incarnation: bytes = b""
     random_bytes: Callable[[int], bytes] | None = None
-    passwords: "PasswordState | None" = None
+    passwords: PasswordState | None = None
     typechecked: bool = False
     protected: bool = False
     hints: bool = False  # Whether to report performance hints.
@@ -78,22 +78,22 @@ class Context(msgspec.Struct, frozen=True):
     has_repeatable_roles: bool = True
     has_timed_roles: bool = False
     live: LiveClock | None = None
-    parent: "Context | None" = None
+    parent: Context | None = None
     depth: int = 0
     function_role: str = ""
     capped: bool = False
-    call: "RoleCall | None" = None
+    call: RoleCall | None = None
 
     @property
     def sees_schema(self) -> bool:
         """Whether the context may read the definitions of all collections and functions."""
         return self.role in SERVER_ROLES
 
-    def child(self, **changes: Any) -> "Context":
+    def child(self, **changes: Any) -> Context:
         """Return a child context with the given fields changed."""
         return msgspec.structs.replace(self, parent=self, depth=self.depth + 1, **changes)
 
-    def with_cap(self) -> "Context":
+    def with_cap(self) -> Context:
         """Return the context for code that a caller other than an admin may have written."""
         if self.capped:
             return self

@@ -5,7 +5,7 @@ classes document each method. `Any` stands for a particular class of set or colu
 """
 
 from collections.abc import Callable, Container, Hashable, Iterator, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from faunadb.fql.runtime.columns import Column
 from faunadb.fql.runtime.program import Uses
@@ -15,7 +15,6 @@ from faunadb.fql.runtime.values import Doc, Lambda, LambdaCode, SetValue
 from faunadb.model.schema import Document, IndexDefinition
 from faunadb.model.values import Value
 
-T = TypeVar("T")
 Decide = Callable[[Callable[[str], Any]], bool | None]  # `decide`, given all but its `value_of`.
 
 
@@ -37,7 +36,7 @@ class SharedPredicateWork(Protocol):
 
     __slots__ = ()
 
-    def read(self, rt: Runtime, coll: int, key: Hashable, read: Callable[[], T]) -> T: ...
+    def read[T](self, rt: Runtime, coll: int, key: Hashable, read: Callable[[], T]) -> T: ...
 
     def count(self, rt: Runtime, source: Any, count: Callable[[], int]) -> int: ...
 

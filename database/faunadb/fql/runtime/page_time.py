@@ -11,7 +11,7 @@ records what the pages of a query have shown. If the query then writes one of th
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import msgspec
 
@@ -21,7 +21,6 @@ from faunadb.fql.runtime.state import Past, Runtime
 from faunadb.fql.runtime.values import Doc, Id, SetValue
 from faunadb.fql.runtime.view import Document
 
-T = TypeVar("T")
 _PLAIN = frozenset({type(None), bool, int, float, str})
 
 
@@ -54,7 +53,7 @@ class PageTime(int):
         is_trusted = not role or rt.caller.role in SERVER_ROLES
         return is_trusted or rt.context_for(self.context).function_role == role
 
-    def run(self, rt: Runtime, read: Callable[..., T], *args: Any) -> T:
+    def run[T](self, rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         """Return `read(*args)`, as a part of reading the page."""
         saved = rt.at, rt.base_at, rt.past
         rt.at = rt.base_at = self.micros
@@ -65,7 +64,7 @@ class PageTime(int):
             rt.at, rt.base_at, rt.past = saved
 
 
-def on_page(rt: Runtime, time: PageTime, read: Callable[..., T], *args: Any) -> T:
+def on_page[T](rt: Runtime, time: PageTime, read: Callable[..., T], *args: Any) -> T:
     """Return `read(*args)` for a value of a page, at `time` if that applies."""
     return time.run(rt, read, *args) if time.applies(rt) else read(*args)
 
@@ -111,7 +110,7 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
     return value
 
 
-def unpinned(value: T) -> T:
+def unpinned[T](value: T) -> T:
     """Return a document or a set without the time of its page, and any other value unchanged."""
     found: Any = value
     if type(found) is PinnedSet:

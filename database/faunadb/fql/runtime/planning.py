@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 class Planner:
     """The choice of how to read a set. This one always scans, and `fql.optimizer` uses indexes."""
 
-    def filtered(self, rt: "Runtime", source: SetValue, *, is_unordered: bool = False) -> SetValue:  # noqa: ARG002
+    def filtered(self, rt: Runtime, source: SetValue, *, is_unordered: bool = False) -> SetValue:  # noqa: ARG002
         """Return `source` or a set with the same elements and positions.
 
         `source` is a result of `where`, or reads documents that a role predicate must allow.
@@ -23,7 +23,7 @@ class Planner:
 
     def groups(
         self,
-        rt: "Runtime",  # noqa: ARG002
+        rt: Runtime,  # noqa: ARG002
         sets: Sequence[SetValue],  # noqa: ARG002
         count: int,  # noqa: ARG002
         demand: Demand,  # noqa: ARG002
@@ -31,21 +31,21 @@ class Planner:
         """Return up to `count` elements of each set, or None if that fails."""
         return None
 
-    def has_element(self, rt: "Runtime", source: SetValue) -> bool:
+    def has_element(self, rt: Runtime, source: SetValue) -> bool:
         """Return whether `source` has an element, which need not be its first one."""
         return source.first_element(rt) is not None
 
-    def sorted(self, rt: "Runtime", source: SetValue, after: Any) -> SortedRead | None:  # noqa: ARG002
+    def sorted(self, rt: Runtime, source: SetValue, after: Any) -> SortedRead | None:  # noqa: ARG002
         """Return a read of a result of `order` from indexes, or None if it must be sorted."""
         return None
 
-    def distinct_values(self, rt: "Runtime", source: SetValue) -> list[Any] | None:  # noqa: ARG002
+    def distinct_values(self, rt: Runtime, source: SetValue) -> list[Any] | None:  # noqa: ARG002
         """Return each element of `source` at least once, or None if the set must be read."""
         return None
 
     def aggregated(
         self,
-        rt: "Runtime",  # noqa: ARG002
+        rt: Runtime,  # noqa: ARG002
         source: SetValue,  # noqa: ARG002
         report: Report,  # noqa: ARG002
         scan: Callable[[], Any],

@@ -23,7 +23,7 @@ class Demand(Enum):
     COUNT = 3
 
     @property
-    def with_values(self) -> "Demand":
+    def with_values(self) -> Demand:
         return Demand.WHOLE if self is Demand.COUNT else self
 
 
@@ -57,25 +57,25 @@ class WideBatch:
     __slots__ = ("size",)
     size: int
 
-    def select(self, places: Any) -> "WideBatch":
+    def select(self, places: Any) -> WideBatch:
         raise NotImplementedError
 
     def narrow(self, places: Any) -> Batch:
         """Return a few elements as an ordinary batch."""
         raise NotImplementedError
 
-    def accepted(self, rt: "Runtime", call: Call, at: int | None, *, outcome: bool) -> Any:
+    def accepted(self, rt: Runtime, call: Call, at: int | None, *, outcome: bool) -> Any:
         """Return the places at which a predicate has this `outcome`."""
         raise NotImplementedError
 
-    def readable(self, rt: "Runtime", scan: Any, memo: dict[Any, Any]) -> Any:
+    def readable(self, rt: Runtime, scan: Any, memo: dict[Any, Any]) -> Any:
         """Return the places of the documents that the reader of `scan` may read."""
         raise NotImplementedError
 
-    def mapped(self, rt: "Runtime", call: Call, at: int | None) -> "WideBatch":
+    def mapped(self, rt: Runtime, call: Call, at: int | None) -> WideBatch:
         raise NotImplementedError
 
-    def evaluated(self, rt: "Runtime", calls: Sequence[Call], at: int | None) -> "WideBatch":
+    def evaluated(self, rt: Runtime, calls: Sequence[Call], at: int | None) -> WideBatch:
         """Return this batch with the results of `calls`, which the following methods use."""
         raise NotImplementedError
 
@@ -84,7 +84,7 @@ class WideBatch:
         raise NotImplementedError
 
     def leading(
-        self, rt: "Runtime", descending: Sequence[bool], count: int, bound: float | None
+        self, rt: Runtime, descending: Sequence[bool], count: int, bound: float | None
     ) -> Any:
         """Return the places of at least those of the first `count` in a sort that are needed.
 
@@ -92,11 +92,11 @@ class WideBatch:
         """
         raise NotImplementedError
 
-    def first_of_each(self, rt: "Runtime") -> Iterator[list[Any]]:
+    def first_of_each(self, rt: Runtime) -> Iterator[list[Any]]:
         """Yield the only result in lists, without most values that repeat an earlier one."""
         raise NotImplementedError
 
-    def aggregate(self, rt: "Runtime", groups: Any, accumulators: Sequence[Any]) -> None:
+    def aggregate(self, rt: Runtime, groups: Any, accumulators: Sequence[Any]) -> None:
         """Add a result to each accumulator. With `groups`, the first counts the keys."""
         raise NotImplementedError
 
@@ -107,11 +107,11 @@ class Operator:
     __slots__ = ()
     may_be_wide = False
 
-    def next_wide(self, rt: "Runtime", wanted: int) -> WideBatch | None:  # noqa: ARG002
+    def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:  # noqa: ARG002
         """Do what `next` does if the cache has the next elements. Otherwise `next` must follow."""
         return None
 
-    def next(self, rt: "Runtime", wanted: int) -> Batch | None:
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
         """Read and return up to `wanted` elements, or return None at the end.
 
         The batch is empty if a filter has rejected all its rows, so each call does limited work.

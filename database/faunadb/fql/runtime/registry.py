@@ -39,7 +39,7 @@ import inspect
 import math
 import re
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -74,7 +74,6 @@ from faunadb.model.values import (
 from faunadb.text import MESSAGE
 
 Implementation = Callable[..., Any]
-Function = TypeVar("Function", bound=Implementation)
 MISMATCH = object()  # Returned by a coercer for a value of the wrong type.
 
 # ---------------------------------------------------------------- types of parameters
@@ -475,7 +474,7 @@ INSTANCES: dict[str, tuple[type, ...]] = {
 _SYSTEM_DOCUMENTS = {"Credential#": SystemCollection.CREDENTIAL}
 
 
-def method(
+def method[Function: Implementation](
     owner: str,
     name: str,
     *signatures: str,
@@ -517,7 +516,7 @@ def method(
     return register
 
 
-def getter(
+def getter[Function: Implementation](
     owner: str, name: str, field_type: str, *, hidden: bool = False
 ) -> Callable[[Function], Function]:
     """Return a decorator that registers a built-in field of the static type `field_type`."""

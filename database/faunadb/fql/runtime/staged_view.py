@@ -100,7 +100,7 @@ class StagedView:
         return getattr(self.active, name)
 
     @property
-    def catalog(self) -> "_StagedCatalog":
+    def catalog(self) -> _StagedCatalog:
         return _StagedCatalog(self)
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import msgspec
 
@@ -41,7 +41,6 @@ FREE_READ_BYTES = 1024  # Reads up to this size cost only the fixed steps of a d
 WINDOW_READS = 512
 WINDOW_BYTES_MAX = 8 * 1024 * 1024
 _NO_ELEMENTS: Iterator[Any] = iter(())
-T = TypeVar("T")
 
 
 @dataclass
@@ -64,7 +63,7 @@ class Past(NamedTuple):
     """
 
     privileges: Privileges
-    runtime: "Runtime"
+    runtime: Runtime
     present: View
 
 
@@ -94,7 +93,7 @@ class SchemaEdit:
     # The call that most recently wrote a definition. Schema errors are reported there.
     site: tuple[str, tuple[int, int]] | None = None
     # The checks of references that the rest of the query can still make valid. Each may raise.
-    deferred_checks: tuple[Callable[["Runtime"], None], ...] = ()
+    deferred_checks: tuple[Callable[[Runtime], None], ...] = ()
     # The fields that each of `Runtime.redefined` had before the query, or None if it is new.
     previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
     former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
@@ -124,7 +123,7 @@ class Runtime:
     at: int | None = None  # The read time in microseconds, or None for the query's snapshot.
     base_at: int | None = None  # The read time outside `at()`, set while resuming a cursor.
     may_write: bool = False  # True for a client's query that is not proven to be read-only.
-    pages: "PageDocuments | None" = None  # Set once such a query has resumed a cursor.
+    pages: PageDocuments | None = None  # Set once such a query has resumed a cursor.
     epoch: int = 0  # Incremented by each write, which invalidates the versions cached in `Doc`.
     # The collections written, as ("definition" or "documents", collection ID).
     changed: set[tuple[str, int]] = field(default_factory=set)
@@ -134,14 +133,14 @@ class Runtime:
     specialized: dict[tuple[Any, ...], LambdaCode] = field(default_factory=dict)
     # The cache of `authorization`.
     grants: dict[tuple[tuple[str, ...], str, int], Any] = field(default_factory=dict)
-    hints: "HintCollector | None" = None  # Set for hints, plans, or a sample of the plan.
+    hints: HintCollector | None = None  # Set for hints, plans, or a sample of the plan.
     # The (operation, collection, index) of every read of a set, and those that the caller may see.
     # The latter is None unless the caller asked for them.
     plan: dict[tuple[str, str, str], None] = field(default_factory=dict)
     explained: dict[tuple[str, str, str], Access] | None = None
     # The (collection, index) of the reads that were planned with their values, for `explained`.
     unprepared: dict[tuple[str, str], Unprepared] | None = None
-    log: list["LogLine"] = field(default_factory=list)
+    log: list[LogLine] = field(default_factory=list)
     # For each site that produced null, its receiver, such as an empty array or a missing document.
     # The `!` operator uses it to explain the null.
     null_receivers: dict[tuple[str, tuple[int, int]], Any] = field(default_factory=dict)
@@ -161,7 +160,7 @@ class Runtime:
     past_snapshot: ReadTime | None = None
     past: Past | None = None  # Set if `read` also requires the privileges of an earlier time.
     refill: Callable[[int, int], int] | None = None  # `Budget.refill`, if there is a reserve.
-    login: "LoginBudget | None" = None  # Set while `steps_left` are those of that budget.
+    login: LoginBudget | None = None  # Set while `steps_left` are those of that budget.
     data_steps: int = 0  # Those that `charge_data` has charged.
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     # True during a read in batches, False while the plain evaluator repeats one, and else None.
@@ -172,7 +171,7 @@ class Runtime:
     window_end: int = 0  # The value of `reads` at which `window_bytes` starts again.
     window_bytes: int = 0  # See `WINDOW_BYTES_MAX`.
     in_predicate: bool = False  # True while a role predicate runs.
-    predicates: "SharedPredicateWork | None" = None  # With None, predicates are evaluated in full.
+    predicates: SharedPredicateWork | None = None  # With None, predicates are evaluated in full.
     unique_values: int = 0  # The number of IDs, UUIDs and cursors that expressions have generated.
     write_plans: dict[object, Any] = field(default_factory=dict)  # The cache of `write_plan`.
     has_secrets: bool | None = None  # The cache of `identities`.
@@ -216,7 +215,7 @@ class Runtime:
             shared = shared.parent
         return shared
 
-    def run_as(self, context: Context, function: Callable[..., T], *args: Any) -> T:
+    def run_as[T](self, context: Context, function: Callable[..., T], *args: Any) -> T:
         """Call `function` with `context` as the current context."""
         saved = self.context
         self.context = context
@@ -225,7 +224,7 @@ class Runtime:
         finally:
             self.context = saved
 
-    def report(
+    def report[T](
         self,
         operation: str,
         source: Any = None,

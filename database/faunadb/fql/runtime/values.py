@@ -99,8 +99,8 @@ class Doc(msgspec.Struct, eq=False, gc=False):
     coll: int
     id: int
     at: int | None = None
-    author: "Context | None" = None
-    scan: "Scan | None" = None
+    author: Context | None = None
+    scan: Scan | None = None
     row: Any = None
     values: Sequence[Any] = ()
     name: str | None = None
@@ -133,15 +133,15 @@ class Scan(Protocol):
     epoch: int
     at: int | None
 
-    def is_current(self, rt: "Runtime") -> bool:
+    def is_current(self, rt: Runtime) -> bool:
         """Return whether a read now would have the same versions and privileges as the scan."""
         ...
 
-    def load(self, rt: "Runtime", doc: Doc) -> Document | None:
+    def load(self, rt: Runtime, doc: Doc) -> Document | None:
         """Return the version of `doc` that the scan found, and cache it on `doc`."""
         ...
 
-    def field(self, rt: "Runtime", doc: Doc, name: str) -> Any:
+    def field(self, rt: Runtime, doc: Doc, name: str) -> Any:
         """Return the stored field `name` of `doc`, or `NOT_SCANNED` if it must be read as usual."""
         ...
 
@@ -182,7 +182,7 @@ class EventSource:
 
     __slots__ = ("fields", "source")
 
-    def __init__(self, source: "SetValue", fields: tuple[tuple[str | int, ...], ...] = ()) -> None:
+    def __init__(self, source: SetValue, fields: tuple[tuple[str | int, ...], ...] = ()) -> None:
         self.source = source
         self.fields = fields
 
@@ -216,7 +216,7 @@ class LambdaCode:
         lets: int,
         steps: int,
         body: Code,
-        columns: "BatchBody",
+        columns: BatchBody,
         text: Callable[[], str],
         source: str,
         site: tuple[str, tuple[int, int]] | None = None,
@@ -251,7 +251,7 @@ class Lambda:
     __slots__ = ("author", "captured", "code")
 
     def __init__(
-        self, code: LambdaCode, captured: list[Any], author: "Context | None" = None
+        self, code: LambdaCode, captured: list[Any], author: Context | None = None
     ) -> None:
         self.author = author
         self.code = code
@@ -263,7 +263,7 @@ class UserFunction:
 
     __slots__ = ("author", "definition", "name")
 
-    def __init__(self, definition: FunctionDefinition, name: str, author: "Context") -> None:
+    def __init__(self, definition: FunctionDefinition, name: str, author: Context) -> None:
         self.author = author
         self.definition = definition
         self.name = name
@@ -283,7 +283,7 @@ class Callee(Protocol):
 
     def arity(self) -> tuple[tuple[int, ...], bool]: ...
 
-    def __call__(self, rt: "Runtime", this: Any, args: Sequence[Any], /) -> Any: ...
+    def __call__(self, rt: Runtime, this: Any, args: Sequence[Any], /) -> Any: ...
 
 
 class BoundMethod:
@@ -294,7 +294,7 @@ class BoundMethod:
 
     __slots__ = ("author", "method", "this")
 
-    def __init__(self, this: Any, method: Callee, author: "Context | None") -> None:
+    def __init__(self, this: Any, method: Callee, author: Context | None) -> None:
         self.author = author
         self.this = this
         self.method = method
@@ -308,18 +308,18 @@ class SetValue:
     size: int
     at: int | None
 
-    def elements(self, rt: "Runtime", after: Any) -> Iterator[tuple[Any, Any]]:
+    def elements(self, rt: Runtime, after: Any) -> Iterator[tuple[Any, Any]]:
         """Yield the (element, position) pairs that follow `after`, or all if it is None."""
         raise NotImplementedError
 
-    def first_element(self, rt: "Runtime") -> tuple[Any, Any] | None:
+    def first_element(self, rt: Runtime) -> tuple[Any, Any] | None:
         """Return the first result of `elements`, or None. An index finds it without a scan."""
         return next(self.elements(rt, None), None)
 
-    def operator(self, rt: "Runtime", after: Any, demand: Demand) -> Operator | None:  # noqa: ARG002
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:  # noqa: ARG002
         """Return an operator with the results of `elements`, or None if the set has none."""
         return None
 
-    def reverse(self) -> "SetValue":
+    def reverse(self) -> SetValue:
         """Return the set in reverse order. `sets.reversed_set` also charges for it."""
         raise NotImplementedError

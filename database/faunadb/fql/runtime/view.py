@@ -144,7 +144,7 @@ class DocumentRows(Protocol):
     def document(self, row: Any) -> Document: ...
 
     @property
-    def decoder(self) -> "FieldDecoder": ...
+    def decoder(self) -> FieldDecoder: ...
 
 
 class FieldDecoder(Protocol):
@@ -386,11 +386,11 @@ class View(Protocol):
         """Return the random bits in the JWT audience of the root database, which never change."""
         ...
 
-    def at(self, ts: int) -> "View":
+    def at(self, ts: int) -> View:
         """Return a read-only view of this database at `ts`, with the current schema."""
         ...
 
-    def with_schema_at(self, ts: int) -> "View":
+    def with_schema_at(self, ts: int) -> View:
         """Return a view like `at` that uses the schema of that time."""
         ...
 

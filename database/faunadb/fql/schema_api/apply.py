@@ -76,7 +76,7 @@ def _located(desired: ParsedSchema, change: Change) -> Iterator[None]:
     """Add the location of a definition to an error that writing it raises."""
     try:
         yield
-    except (InvalidSchemaFiles, MigrationError):
+    except InvalidSchemaFiles, MigrationError:
         raise
     except QueryError as error:
         location = desired.locations[change.key]

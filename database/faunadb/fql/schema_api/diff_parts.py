@@ -27,7 +27,7 @@ class Part(msgspec.Struct, frozen=True):
     predicate: str = ""
     body: str = ""  # Compared, but never shown.
     aspect: str = ""  # Appended to the label when `body` changes.
-    inner: "dict[str, Part]" = {}
+    inner: dict[str, Part] = {}
     is_annotation: bool = False
     is_implied: bool = False  # True if the part has its default value.
 

@@ -9,7 +9,7 @@ Note: at most `LISTED_MAX` collections and `LISTED_MAX` functions are listed. Th
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from faunadb.fql.typecheck.signatures import (
     ARITHMETIC,
@@ -36,7 +36,6 @@ _OPERATORS = {
     "String": {"+": "(other: Any) => String"},
 }
 _GENERIC = frozenset(("Array", "Set", "EventSource"))
-Definition = TypeVar("Definition", CollectionDefinition, FunctionDefinition)
 
 
 def environment(schema: Schema) -> dict[str, Any]:
@@ -61,7 +60,9 @@ def environment(schema: Schema) -> dict[str, Any]:
     return response | ({"truncated_resources": truncated} if truncated else {})
 
 
-def _by_name_and_alias(definitions: Iterable[Definition]) -> Iterator[tuple[str, Definition]]:
+def _by_name_and_alias[Definition: (CollectionDefinition, FunctionDefinition)](
+    definitions: Iterable[Definition],
+) -> Iterator[tuple[str, Definition]]:
     """Yield each definition under its name, and again under its alias if it has one."""
     for definition in definitions:
         yield definition.name, definition

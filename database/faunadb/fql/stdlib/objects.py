@@ -188,7 +188,7 @@ def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
     """
     try:
         return base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise invalid_argument("encoded", "expected standard base64") from None
 
 

@@ -38,12 +38,12 @@ class Literal(Node, frozen=True, gc=False):
 class Template(Node, frozen=True, gc=False):
     """An interpolated string. Its text parts are never empty or adjacent."""
 
-    parts: "tuple[str | Expr, ...]"
+    parts: tuple[str | Expr, ...]
     span: Span
 
 
 class Array(Node, frozen=True, gc=False):
-    elements: "tuple[Expr, ...]"
+    elements: tuple[Expr, ...]
     span: Span
 
 
@@ -51,7 +51,7 @@ class Entry(Node, frozen=True, gc=False):
     """One `key: value` of an object or projection. `span` covers only the key."""
 
     key: str
-    value: "Expr"
+    value: Expr
     span: Span
 
 
@@ -63,7 +63,7 @@ class Object(Node, frozen=True, gc=False):
 class Tuple(Node, frozen=True, gc=False):
     """Parentheses. With one element it evaluates to that element, otherwise to an array."""
 
-    elements: "tuple[Expr, ...]"
+    elements: tuple[Expr, ...]
     span: Span
 
 
@@ -93,28 +93,28 @@ class This(Node, frozen=True, gc=False):
 class Let(Node, frozen=True, gc=False):
     name: str
     name_span: Span
-    type: "Type | None"
-    value: "Expr"
+    type: Type | None
+    value: Expr
     span: Span
 
 
 class Block(Node, frozen=True, gc=False):
     """One or more statements, of which the last is an expression. A query is a block."""
 
-    statements: "tuple[Let | Expr, ...]"
+    statements: tuple[Let | Expr, ...]
     span: Span
 
 
 class If(Node, frozen=True, gc=False):
-    condition: "Expr"
-    then: "Expr"
-    otherwise: "Expr | None"
+    condition: Expr
+    then: Expr
+    otherwise: Expr | None
     span: Span
 
 
 class At(Node, frozen=True, gc=False):
-    time: "Expr"
-    body: "Expr"
+    time: Expr
+    body: Expr
     span: Span
 
 
@@ -130,14 +130,14 @@ class Lambda(Node, frozen=True, gc=False):
 
     parameters: tuple[Parameter, ...]
     variadic: Parameter | None
-    body: "Expr"
+    body: Expr
     span: Span
 
 
 class ShortLambda(Node, frozen=True, gc=False):
     """`.a == 1`: a function of one argument, which appears in `body` as `This`."""
 
-    body: "Expr"
+    body: Expr
     span: Span
 
 
@@ -157,7 +157,7 @@ class Method(Node, frozen=True, gc=False):
     """`.name(arguments)`. `span` covers the parentheses, and `dot` is the dot's offset."""
 
     name: str
-    arguments: "tuple[Expr, ...]"
+    arguments: tuple[Expr, ...]
     dot: int
     name_span: Span
     optional: bool  # ?.name(..)
@@ -168,7 +168,7 @@ class Method(Node, frozen=True, gc=False):
 class Call(Node, frozen=True, gc=False):
     """`(arguments)` or `?.(arguments)`. `span` covers the parentheses."""
 
-    arguments: "tuple[Expr, ...]"
+    arguments: tuple[Expr, ...]
     optional: bool
     span: Span
 
@@ -176,7 +176,7 @@ class Call(Node, frozen=True, gc=False):
 class Index(Node, frozen=True, gc=False):
     """`[arguments]` or `?.[arguments]`, with any number of them. `span` covers the brackets."""
 
-    arguments: "tuple[Expr, ...]"
+    arguments: tuple[Expr, ...]
     optional: bool
     span: Span
 
@@ -193,7 +193,7 @@ Link = Field | Method | Call | Index | Bang
 class Chain(Node, frozen=True, gc=False):
     """`base` and at least one link. A null before a `?.` skips all links up to the next `!`."""
 
-    base: "Expr"
+    base: Expr
     links: tuple[Link, ...]
     span: Span
 
@@ -204,7 +204,7 @@ class Chain(Node, frozen=True, gc=False):
 class Unary(Node, frozen=True, gc=False):
     operator: str  # - ~ !
     operator_span: Span
-    operand: "Expr"
+    operand: Expr
     span: Span
 
 
@@ -213,8 +213,8 @@ class Binary(Node, frozen=True, gc=False):
 
     operator: str
     operator_span: Span
-    left: "Expr"
-    right: "Expr"
+    left: Expr
+    right: Expr
     span: Span
 
 
@@ -222,14 +222,14 @@ class Logical(Node, frozen=True, gc=False):
     """A run of `&&`, `||` or `??` with two or more operands, short-circuiting from the left."""
 
     operator: str
-    operands: "tuple[Expr, ...]"
+    operands: tuple[Expr, ...]
     span: Span
 
 
 class Project(Node, frozen=True, gc=False):
     """`base { a, b: expr }`. In the values, `This` is the element being projected."""
 
-    base: "Expr"
+    base: Expr
     entries: tuple[Entry, ...]
     span: Span
 
@@ -270,7 +270,7 @@ class TypeApplication(Node, frozen=True, gc=False):
     """A type with arguments, such as `Array<Int>`. `span` includes the arguments."""
 
     name: str
-    arguments: "tuple[Type, ...]"
+    arguments: tuple[Type, ...]
     span: Span
 
 
@@ -285,7 +285,7 @@ class TypeField(Node, frozen=True, gc=False):
     """`key: type [= default]`. `span` covers only the key. Defaults are allowed only in schemas."""
 
     key: str
-    type: "Type"
+    type: Type
     default: Expr | None
     span: Span
 
@@ -294,7 +294,7 @@ class TypeObject(Node, frozen=True, gc=False):
     """`{ a: T, *: U }`. `open` is true for `{ a: T, ... }`, which allows any other fields."""
 
     fields: tuple[TypeField, ...]
-    wildcard: "Type | None"
+    wildcard: Type | None
     open: bool
     span: Span
 
@@ -302,37 +302,37 @@ class TypeObject(Node, frozen=True, gc=False):
 class TypeTuple(Node, frozen=True, gc=False):
     """`[A, B]`, also written `(A, B)`."""
 
-    elements: "tuple[Type, ...]"
+    elements: tuple[Type, ...]
     span: Span
 
 
 class TypeParameter(Node, frozen=True, gc=False):
     name: str | None
-    type: "Type"
+    type: Type
     span: Span
 
 
 class TypeFunction(Node, frozen=True, gc=False):
     parameters: tuple[TypeParameter, ...]
     variadic: TypeParameter | None
-    result: "Type"
+    result: Type
     span: Span
 
 
 class TypeUnion(Node, frozen=True, gc=False):
-    members: "tuple[Type, ...]"
+    members: tuple[Type, ...]
     span: Span
 
 
 class TypeIntersection(Node, frozen=True, gc=False):
-    members: "tuple[Type, ...]"
+    members: tuple[Type, ...]
     span: Span
 
 
 class TypeNullable(Node, frozen=True, gc=False):
     """`T?`."""
 
-    base: "Type"
+    base: Type
     span: Span
 
 

@@ -54,33 +54,33 @@ class Constant(msgspec.Struct, frozen=True, gc=False):
 
 
 class ArrayOf(msgspec.Struct, frozen=True, gc=False):
-    elements: "tuple[Term, ...]"
+    elements: tuple[Term, ...]
 
 
 class ObjectOf(msgspec.Struct, frozen=True, gc=False):
     """An object literal, or the entries of a projection."""
 
     keys: tuple[str, ...]
-    values: "tuple[Term, ...]"
+    values: tuple[Term, ...]
 
 
 class Operation(msgspec.Struct, frozen=True, gc=False):
     """A binary operator that evaluates both operands, such as `==`, `<` or `*`."""
 
     operator: str
-    left: "Term"
-    right: "Term"
+    left: Term
+    right: Term
 
 
 class Junction(msgspec.Struct, frozen=True, gc=False):
     """A run of `&&`, `||` or `??`, which short-circuits from the left."""
 
     operator: str
-    operands: "tuple[Term, ...]"
+    operands: tuple[Term, ...]
 
 
 class Not(msgspec.Struct, frozen=True, gc=False):
-    operand: "Term"
+    operand: Term
 
 
 class MethodCall(msgspec.Struct, frozen=True, gc=False):
@@ -90,8 +90,8 @@ class MethodCall(msgspec.Struct, frozen=True, gc=False):
     """
 
     name: str
-    receiver: "Term"
-    arguments: "tuple[Term, ...]"
+    receiver: Term
+    arguments: tuple[Term, ...]
     optional: bool = False
 
 

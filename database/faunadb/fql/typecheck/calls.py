@@ -80,7 +80,7 @@ Argument = tuple[Any, Type]  # An expression and its type.
 class Calls:
     """Checks the arguments of calls and infers their results."""
 
-    def __init__(self, inference: "Inference") -> None:
+    def __init__(self, inference: Inference) -> None:
         self._inference = inference
         self._reporter = inference.reporter
         self._collections = CollectionCalls(

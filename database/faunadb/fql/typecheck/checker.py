@@ -98,7 +98,7 @@ def _infer(
     try:
         found = inference.infer(tree, dict(arguments.variables))
         uses.report_absent_keys()
-    except (WorkExceeded, RecursionError):
+    except WorkExceeded, RecursionError:
         # The errors so far may belong to an attempt for a reducer.
         return ANY, Reporter(types), uses
     else:

@@ -9,7 +9,7 @@ functions here, which return `Any` for a type that exceeds `SIZE_MAX` or `DEPTH_
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -145,10 +145,11 @@ ID, TIME, DATE = map(Scalar, ("ID", "Time", "Date"))
 NUMBERS = frozenset({NUMBER, INT, LONG, DOUBLE, FLOAT})
 EMPTY_ARRAY = Tuple(())
 _TRUE, _FALSE = (Constant(value, BOOLEAN) for value in (True, False))
-_Compound = TypeVar("_Compound", bound=Type)
 
 
-def _measured(compound: _Compound, parts: Sequence[Type | None]) -> _Compound | Unknown:
+def _measured[Compound: Type](
+    compound: Compound, parts: Sequence[Type | None]
+) -> Compound | Unknown:
     present = [part for part in parts if part is not None]
     size = compound.size + sum([part.size for part in present])
     depth = 1 + max([part.depth for part in present], default=0)

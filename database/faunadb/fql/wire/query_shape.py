@@ -43,7 +43,7 @@ class _Template(msgspec.Struct):
 
 
 class _Outline(msgspec.Struct, frozen=True, gc=False):
-    fql: "tuple[str | _Outline, ...] | None" = None
+    fql: tuple[str | _Outline, ...] | None = None
 
 
 class _BodyOutline(msgspec.Struct, frozen=True, gc=False):
@@ -60,7 +60,7 @@ def template_of(body: bytes) -> Hashable:
     """Return a cheap key that determines the shape, or None for a large or invalid body."""
     try:
         return _decode_outline(body) if len(body) <= TEMPLATE_BYTES_MAX else None
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None
 
 
@@ -76,7 +76,7 @@ def query_text(body: bytes) -> tuple[str, bool]:
                 text += fragment
             else:
                 is_complete = len(text) <= TEXT_CHARACTERS_MAX
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         pass
     return text[:TEXT_CHARACTERS_MAX], is_complete
 

@@ -178,7 +178,7 @@ def _parse(body: bytes) -> Any:
             document = json.loads(body, object_pairs_hook=_keep_duplicate)
     except RecursionError:
         raise bad_body(TOO_DEEP) from None
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise InvalidRequest("Invalid request body") from None
     return document
 

@@ -18,7 +18,7 @@ class DocumentResult(msgspec.Struct, frozen=True, gc=False):
     name: str | None
     ts: int | None  # Microseconds. None means the time of the current transaction.
     ttl: Time | None
-    fields: "dict[str, Result]"  # Fields that clash with reserved names are nested under "data".
+    fields: dict[str, Result]  # Fields that clash with reserved names are nested under "data".
 
 
 class ReferenceResult(msgspec.Struct, frozen=True):
@@ -53,7 +53,7 @@ class TokenResult(msgspec.Struct, frozen=True):
 class PageResult(msgspec.Struct, frozen=True):
     """A page of a set: {"@set": {data, after}}."""
 
-    data: "list[Result]"
+    data: list[Result]
     after: TokenResult | None
 
 

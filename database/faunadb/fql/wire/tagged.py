@@ -92,7 +92,7 @@ class DocumentArgument(msgspec.Struct, frozen=True):
     name: str | None
     tag: str = "@ref"  # For errors such as "{tag} field 'coll' requires a module value".
     text: str | None = None
-    extra_values: tuple["RequestValue", ...] = ()
+    extra_values: tuple[RequestValue, ...] = ()
 
 
 class InvalidValue(Exception):
@@ -215,7 +215,7 @@ def _decode_bytes(text: str) -> bytes:
     """Decode Base64. Padding is optional. The URL-safe alphabet and whitespace are rejected."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise InvalidValue("invalid bytes") from None
 
 

@@ -67,7 +67,7 @@ class Packed(msgspec.Struct, frozen=True, eq=False, gc=False):
                 found.append(place)
         return None
 
-    def extended(self, values: Sequence[bytes]) -> "Packed":
+    def extended(self, values: Sequence[bytes]) -> Packed:
         added = packed(values)
         offsets = np.concatenate([self.offsets, added.offsets[1:] + len(self.buffer)])
         return Packed(self.buffer + added.buffer, offsets)

@@ -39,7 +39,7 @@ class Scalars(msgspec.Struct, frozen=True, eq=False, gc=False):
     def size_bytes(self) -> int:
         return sum(one.nbytes for one in (self.data, self.nulls, self.ints) if one is not None)
 
-    def select(self, index: Index) -> "Scalars":
+    def select(self, index: Index) -> Scalars:
         nulls = None if self.nulls is None else self.nulls[index]
         ints = None if self.ints is None else self.ints[index]
         return Scalars(self.kind, self.data[index], nulls, ints, self.coll)

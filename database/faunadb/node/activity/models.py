@@ -60,7 +60,7 @@ class Shape(msgspec.Struct, gc=False):
     def has_activity(self) -> bool:
         return bool(self.calls or self.evaluations or self.cpu_s or self.keys)
 
-    def add(self, other: "Shape", sign: int = 1) -> None:
+    def add(self, other: Shape, sign: int = 1) -> None:
         """Add the totals of `other`, or subtract them if `sign` is -1."""
         for name in SUMS:
             setattr(self, name, getattr(self, name) + sign * getattr(other, name))

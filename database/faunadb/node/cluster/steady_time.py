@@ -66,7 +66,7 @@ class SteadyTime(msgspec.Struct, frozen=True, array_like=True):
             allowance_us=min(STEP_MAX_US, self.allowance_us + elapsed_us // ALLOWANCE_DIVISOR),
         )
 
-    def steered(self, wall_us: int, issued_us: int) -> "SteadyTime":
+    def steered(self, wall_us: int, issued_us: int) -> SteadyTime:
         """Return this value after comparing it with the wall clocks.
 
         `issued_us` is an upper bound on all timestamps that have been issued.

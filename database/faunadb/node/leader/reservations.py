@@ -148,7 +148,7 @@ class _Reservation:
             prefixes = [each for each in prefixes if int.from_bytes(each[keys.OWNER]) in owners]
         return self.reads_any(prefixes)
 
-    def conflicts_with(self, other: "_Reservation") -> bool:
+    def conflicts_with(self, other: _Reservation) -> bool:
         """Return whether one of the two writes changes what the other one reserves."""
         if other.number not in self.conflicts:
             found = self.covers_any(other.written) or other.covers_any(self.written)

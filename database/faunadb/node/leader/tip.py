@@ -422,7 +422,7 @@ class LeaderTip:
     def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
         return self._schemas.as_of(reader, max(ts, self._overlay.last_ts), ts, scope)
 
-    def _view(self) -> "_TipView":
+    def _view(self) -> _TipView:
         if self._open_view is None:
             self._open_view = _TipView(self._state.kv, self._overlay)
             for writes in self._overlay.prune(self._open_view.stored_index):

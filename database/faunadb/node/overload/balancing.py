@@ -13,7 +13,7 @@ It runs in rounds of about a second, and has two means:
 import math
 from collections.abc import Collection, Mapping
 from statistics import fmean
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -37,8 +37,6 @@ ROUNDS_MAX = 60  # in which connections are moved without a pause
 EARNED_IF_EVEN = 0.25
 EARNED_IF_STOPPED = 0.02
 
-Connection = TypeVar("Connection")
-
 
 class Load(msgspec.Struct, frozen=True):
     """The utilization of a member's event loop or workers, and the rate of its requests."""
@@ -61,7 +59,7 @@ class Balancer:
         """Return whether the next round may depend on the load of the other members."""
         return own.requests_per_s >= ACTIVE_PER_S or own.utilization >= BUSY or self.weight < 1
 
-    def run_round(
+    def run_round[Connection](
         self,
         own: Load,
         peers: Mapping[MemberId, Load],

@@ -11,7 +11,7 @@ others across a check, nor iterate over such state.
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from typing import Any, Generic, NoReturn, TypeVar, TypeVarTuple, cast
+from typing import Any, NoReturn, cast
 
 from greenlet import getcurrent, greenlet
 
@@ -46,8 +46,6 @@ _TOO_SLOW = (
     "The query did not finish within its timeout. Nothing was applied. Process less data per "
     "query, or raise the query timeout."
 )
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 Failure = OverBudget | FaunaError
 
 
@@ -95,7 +93,7 @@ class _NoReader:
         raise OverBudget("time")
 
 
-class Evaluation(TimeLimit, Generic[T]):
+class Evaluation[T](TimeLimit):
     """One evaluation of `call` on the event loop. `stored` is the reader of its current turn.
 
     The engine sets `around_pause`, which must call its argument to pause and to get the next
@@ -119,7 +117,7 @@ class Evaluation(TimeLimit, Generic[T]):
     _disk_from_s: float | None = None
     _others_bytes = 0
 
-    def __init__(self, owner: "Evaluations", call: Call, stored: Reader) -> None:
+    def __init__(self, owner: Evaluations, call: Call, stored: Reader) -> None:
         self.owner = owner
         self.call = call
         self.stored = stored
@@ -207,7 +205,7 @@ class Evaluation(TimeLimit, Generic[T]):
             if self._opened is not None:
                 self._opened.close()
 
-    def switch(self, *arguments: object) -> "T | Failure | Evaluation[T]":
+    def switch(self, *arguments: object) -> T | Failure | Evaluation[T]:
         """Run one turn. Return the outcome, or this object if it has paused."""
         self.owner.stalls.begin_turn()
         self.stack.switch(*arguments)
@@ -270,7 +268,7 @@ class Evaluations:
         self._base_bytes = 0  # the memory of the process when the first evaluation paused
         self._base_objects = 0
 
-    def start(
+    def start[*Arguments, T](
         self,
         call: Call,
         stored: Reader,

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 import msgspec
 
@@ -61,8 +61,6 @@ CONTEXTS_CACHED_MAX = 64
 _SECRETS = frozenset(
     coll.to_bytes(4, "big") for coll in (SystemCollection.KEY, SystemCollection.TOKEN)
 )
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 
 class QueryEngine:
@@ -241,7 +239,7 @@ class QueryEngine:
         """
         return self._execute(query, view, budget, cached_changes, revision, is_read=True)[0]
 
-    def metered(
+    def metered[*Arguments, T](
         self,
         evaluation: pauses.Evaluation[Any],
         root_of: Callable[[Reader], QueryView],

@@ -87,7 +87,7 @@ class PastRoles:
         is_reliable = history.is_complete or self._issued is not None
         return past_of(rt, view, privileges, self._present), is_reliable
 
-    def _key_roles(self, context: Context, history: "_History") -> tuple[str, ...]:
+    def _key_roles(self, context: Context, history: _History) -> tuple[str, ...]:
         claim = self._caller.claim
         if claim is None or self._caller.requested_role:
             return context.roles  # An admin has chosen the role.
@@ -98,7 +98,7 @@ class PastRoles:
         role = str(key.data.get("role"))
         return context.roles if role in SERVER_ROLES else (role,)
 
-    def _member_privileges(self, rt: Runtime, history: "_History") -> Privileges:
+    def _member_privileges(self, rt: Runtime, history: _History) -> Privileges:
         """Evaluate the memberships. A token or JWT that is too new gives way to the issuer's."""
         context = rt.caller
         ts = history.snapshot_ts

@@ -75,7 +75,7 @@ class Route(msgspec.Struct, frozen=True):
     reads: ReadSet = ReadSet()
     valid_before: int | None = None
 
-    def open(self) -> "Route":
+    def open(self) -> Route:
         """Return a route that admits every change and soon ends, so that it is planned again."""
         return Route(self.scope, self.coll, self.ts, valid_before=self.ts + RETRY_US)
 

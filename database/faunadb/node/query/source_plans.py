@@ -101,7 +101,7 @@ class SourcePlanner:
             filters = self._filters(rt) if with_filters else []
             rt.view = cast("View", TrackedView(view))
             return Plan(clauses_of(rt, self._coll.id, filters), view.reads(), view.valid_before)
-        except (OverBudget, RecursionError):
+        except OverBudget, RecursionError:
             if not budget.deep:
                 raise OverBudget from None
             return None

@@ -11,21 +11,22 @@ from bisect import bisect_left, bisect_right, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from operator import itemgetter
-from os.path import commonprefix
-from typing import Generic, TypeVar
 
 from faunadb.store.keyspace.keys import HEAD_BYTES, SUFFIX_BYTES, after
 from faunadb.store.keyspace.pairs import SortedPairs
 from faunadb.store.writes.dead_ranges import Range
 from faunadb.store.writes.effects import ReadSet
 
-T = TypeVar("T")
 _start = itemgetter(0)
 _end = itemgetter(1)
 
 
 def _stem(span: Range) -> bytes:
-    return commonprefix(span) or b""  # noqa: RUF071 - these are keys, not paths
+    """Return the common prefix of the bounds."""
+    start, end = span
+    size = min(len(start), len(end))
+    difference = int.from_bytes(start[:size]) ^ int.from_bytes(end[:size])
+    return start[: size - (difference.bit_length() + 7) // 8]
 
 
 def _end_first(span: Range) -> Range:
@@ -77,7 +78,7 @@ class _Ranges:
                     yield span
 
 
-class ReadSetIndex(Generic[T]):
+class ReadSetIndex[T]:
     """Items with one read set each."""
 
     def __init__(self) -> None:

@@ -212,7 +212,7 @@ class LocalReads(ReadEvaluator):
         try:
             schema = self._callers.schema_at(call.query.caller, call.ts)
             return schema is not None and self._is_read_only_in(schema, call)
-        except (OverBudget, InvalidRequest):
+        except OverBudget, InvalidRequest:
             return False
         except Exception as error:  # noqa: BLE001 - a failure boundary
             FAILURES.contain(Boundary.QUERY, error)
@@ -307,7 +307,7 @@ class LocalReads(ReadEvaluator):
             return fill_txn_time(response, read.ts) if read.query.kind.has_txn_time else response
         except NotReadOnly:
             return NotReadOnly()
-        except (OverBudget, InvalidRequest, TooManyPending):
+        except OverBudget, InvalidRequest, TooManyPending:
             raise
         except INTERNAL_ERRORS as error:
             engine.on_internal_error(error)

@@ -7,16 +7,14 @@ from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 from functools import cache
 from itertools import count
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from faunadb.model.schema import Document
 from faunadb.node.query.routes import KeyClause, Probe, Route
 from faunadb.node.state.read_set_index import ReadSetIndex
 
-T = TypeVar("T")
 
-
-class ClauseIndex(Generic[T]):
+class ClauseIndex[T]:
     """Items with clauses. Each is filed under one of them, and tested against all."""
 
     def __init__(self) -> None:
@@ -60,7 +58,7 @@ class ClauseIndex(Generic[T]):
         return sum(len(buckets.get(one, {}).get(key, ())) for one, keys in clause for key in keys)
 
 
-class DependencyIndex(Generic[T]):
+class DependencyIndex[T]:
     """Items with routes, by the keys that those have read and by their expiry."""
 
     def __init__(self) -> None:

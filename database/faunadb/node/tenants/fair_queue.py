@@ -7,14 +7,13 @@ sending one long item at a time gains nothing. The items of one tenant stay in o
 
 from collections import OrderedDict, deque
 from collections.abc import Collection, Hashable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 QUANTUM_S = 0.005
-T = TypeVar("T")
 Path = tuple[Any, ...]  # a tenant, which other names can precede or follow
 
 
-class _Node(Generic[T]):
+class _Node[T]:
     __slots__ = ("children", "count", "credit_s", "items")
 
     def __init__(self) -> None:
@@ -31,7 +30,7 @@ class _Node(Generic[T]):
         return not children or any(each.has_ready((*path, key), skipped) for key, each in children)
 
 
-class FairQueue(Generic[T]):
+class FairQueue[T]:
     """Items by tenant. Call `charge` with the time that each item from `pop` took."""
 
     def __init__(self) -> None:

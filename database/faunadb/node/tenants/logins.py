@@ -66,7 +66,7 @@ def parse_request(
         if budget is not None:
             budget.charge_request(body, request.text)
         return ParsedRequest(request, parse_query(request.text, placeholders=len(request.values)))
-    except (InvalidRequest, LoginOverBudget, QueryError, RecursionError):
+    except InvalidRequest, LoginOverBudget, QueryError, RecursionError:
         return None
 
 
@@ -245,5 +245,5 @@ def _mentions(tree: nodes.Node) -> Mentions:
 def _stored_mentions(_database: int, body: str) -> Mentions:
     try:
         return _mentions(parse_lambda(body))
-    except (QueryError, RecursionError):
+    except QueryError, RecursionError:
         return Mentions()

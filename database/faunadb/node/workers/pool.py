@@ -43,7 +43,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -88,7 +88,6 @@ RESULT_POLL_S = 0.01
 RUN_TIME_MARGIN = 1.5  # An estimate is CPU time, and can come from a job that was stopped.
 INTERRUPT_S_MAX = 0.3  # for a preempted job to stop, even if its process is throttled
 READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
-T = TypeVar("T")
 _DAMAGE_MESSAGE = "The query read a damaged state file. Nothing was applied. Retry the query."
 _WORKER_DIED_MESSAGE = (
     "The worker process exited while evaluating the query. The query may need too much memory. "
@@ -400,7 +399,7 @@ class WorkerPool(Workers):
             self._deliver(task, outcome)
         self._changed.set()
 
-    async def _spawn(self) -> "_Worker":
+    async def _spawn(self) -> _Worker:
         parent_end, child_end = socket.socketpair()
         try:
             with child_end:
@@ -419,7 +418,7 @@ class WorkerPool(Workers):
         # The command is this program. In a process group of its own, it does not receive Ctrl-C.
         return subprocess.Popen(self._command, stdin=end, stdout=end, process_group=0)  # noqa: S603
 
-    async def _stop_worker(self, worker: "_Worker") -> None:
+    async def _stop_worker(self, worker: _Worker) -> None:
         worker.writer.close()
         worker.process.kill()
         await asyncio.shield(self._on_thread(worker.process.wait))  # reaped even if cancelled
@@ -427,11 +426,11 @@ class WorkerPool(Workers):
         if worker.process.returncode < 0 and worker.process.returncode != -signal.SIGKILL:
             self._on_worker_crash()
 
-    def _on_thread(self, work: Callable[[], T]) -> "asyncio.Future[T]":
+    def _on_thread[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         return asyncio.get_running_loop().run_in_executor(self._starter, work)
 
     async def _run_job(
-        self, worker: "_Worker", task: _Task, share: int, grace_s: float
+        self, worker: _Worker, task: _Task, share: int, grace_s: float
     ) -> JobResult | FaunaError:
         """Run a task until its deadline, but for at least `grace_s`, and return its outcome."""
         remaining_s = task.deadline_s - self._clock.monotonic_s()
@@ -473,7 +472,7 @@ class WorkerPool(Workers):
                 return outcome
         except TimeoutError:
             return self._deadline_error(task)
-        except (asyncio.IncompleteReadError, OSError, Malformed):
+        except asyncio.IncompleteReadError, OSError, Malformed:
             message = _WORKER_DIED_MESSAGE
         except Exception as error:  # noqa: BLE001 - a failure boundary
             FAILURES.contain(Boundary.QUERY, error)
@@ -485,7 +484,7 @@ class WorkerPool(Workers):
                 self.costs.record(query, task.shape, cpu_s, is_complete=not worker.is_exhausted)
         return WorkerDied(message)
 
-    async def _receive(self, worker: "_Worker", task: _Task) -> JobResult | FaunaError:
+    async def _receive(self, worker: _Worker, task: _Task) -> JobResult | FaunaError:
         """Return the worker's next frame, or the error if there is no memory for it."""
         size = _Size(*RESULT_HEAD.unpack(await worker.reader.readexactly(RESULT_HEAD.size)))
         if size.length > JOB_BYTES_MAX:
@@ -521,7 +520,7 @@ class WorkerPool(Workers):
             await asyncio.sleep(RESULT_POLL_S)
         return None
 
-    async def _read_result(self, worker: "_Worker", task: _Task, size: _Size) -> JobResult:
+    async def _read_result(self, worker: _Worker, task: _Task, size: _Size) -> JobResult:
         """Read and decode a result, and count it against the budget meanwhile."""
         client_bytes, backlog_bytes = _result_bytes(task, size)
         self._memory.clients.take(task.tenant, client_bytes)

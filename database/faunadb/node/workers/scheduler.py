@@ -52,7 +52,6 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import chain, count, islice
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -103,9 +102,6 @@ class Scheduled(msgspec.Struct, eq=False, kw_only=True):
         return not self.was_preempted, arrived_s + OVERTAKING_S * (self.lane is Lane.COSTLY)
 
 
-J = TypeVar("J", bound=Scheduled)
-
-
 class _Spare(msgspec.Struct):
     """Until `until_s`, a tenant uses the last worker only for jobs shorter than `limit_s`."""
 
@@ -113,7 +109,7 @@ class _Spare(msgspec.Struct):
     until_s: float
 
 
-class WorkerScheduler(Generic[J]):
+class WorkerScheduler[J: Scheduled]:
     """The waiting and running jobs of up to `workers_max` workers. Times are monotonic.
 
     `expected_s` predicts for how long a waiting job will run. By default, no job is short.

@@ -102,7 +102,7 @@ class ActivityCollector:
         """Handle a message of kind `ACTIVITY_MESSAGE_KIND`. One of a later version is ignored."""
         try:
             message = _decoder.decode(body)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return
         if isinstance(message, _Request):
             response = partial(_Response, message.round, format=ACTIVITY_FORMAT)

@@ -86,7 +86,7 @@ class StatusCollector:
         """Handle a message of kind `STATUS_MESSAGE_KIND`. One of a later version is ignored."""
         try:
             message = _decoder.decode(body)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return
         if isinstance(message, ReportRequest):
             response = ReportResponse(message.round, self._own_report())

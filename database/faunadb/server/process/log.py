@@ -142,10 +142,9 @@ def log_failures(logger: Logger) -> None:
     sys.unraisablehook = partial(_on_unraisable, sys.unraisablehook)
 
 
-def _on_unraisable(report: Callable[[Any], object], unraisable: "sys.UnraisableHookArgs") -> None:
-    # The ssl module reports a server name that is not ASCII here, and any peer can send one. It
-    # passes the name as the object, or from Python 3.14 on, mentions its callback in the message.
-    is_from_ssl = isinstance(unraisable.object, bytes) or "servername" in (unraisable.err_msg or "")
+def _on_unraisable(report: Callable[[Any], object], unraisable: sys.UnraisableHookArgs) -> None:
+    # The ssl module reports a server name that is not ASCII here, and any peer can send one.
+    is_from_ssl = "servername" in (unraisable.err_msg or "")
     if not (is_from_ssl and isinstance(unraisable.exc_value, UnicodeDecodeError)):
         report(unraisable)
 

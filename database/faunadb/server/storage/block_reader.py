@@ -40,7 +40,7 @@ class BlockReader:
         }
         self._executor = ThreadPoolExecutor(1, "blocks")
 
-    async def blocks(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
+    async def blocks(self, transfer: Transfer) -> AsyncGenerator[bytes]:
         """Yield the remaining blocks, encoded. Raises ConnectionError if the transfer fails."""
         loop = asyncio.get_running_loop()
         behind_bytes = 0
@@ -66,7 +66,7 @@ class BlockReader:
             self.backoffs[transfer.purpose].fail(error)
             raise ConnectionError(f"cannot read the state: {error!r}") from error
 
-    async def download(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
+    async def download(self, transfer: Transfer) -> AsyncGenerator[bytes]:
         """Yield each block after its length."""
         async with aclosing(self.blocks(transfer)) as blocks:
             async for data in blocks:

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.scrub.batches import Scrub
@@ -40,7 +40,6 @@ COMPACTION_POLL_S = 0.005  # while a compaction has nothing to copy, and cannot 
 ABANDONED_S = 120.0  # a partly received state is deleted after one to two of these without a block
 OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
 LOG_CHECK_S = 2.0  # the interval of the check that the log has not been deleted
-_Result = TypeVar("_Result")
 
 
 class Transfer(Protocol):
@@ -178,7 +177,7 @@ class StorageManager:
         """Wait for the next end of an install."""
         await self._install_ended.wait()
 
-    async def run_blocking(self, work: Callable[[], _Result]) -> _Result:
+    async def run_blocking[Result](self, work: Callable[[], Result]) -> Result:
         """Run `work` on the snapshot thread."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 

@@ -36,7 +36,7 @@ class OutgoingSnapshot:
         """The index of the snapshot, or 0 until its last block has been read."""
         return (self._transfer and self._transfer.end_index) or 0
 
-    async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
+    async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes]:
         accepted = decode(acceptance, Acceptance)
         manager = self._manager
         index_min = max(self._request.index_min, accepted.index_min)
@@ -76,7 +76,7 @@ class IncomingSnapshots:
         self._step = log.start(MemberId(0))  # the latest transfer
         self.outrun_error = ""
 
-    async def begin(self, sender: MemberId, offer: bytes) -> "_Writer":
+    async def begin(self, sender: MemberId, offer: bytes) -> _Writer:
         offered = decode(offer, Offer)
         step = self.log.start(sender, offered.size_bytes)
         self._step = step

@@ -68,7 +68,7 @@ async def _compacted_error(core: Core, files: Files, start: int) -> AdminError:
 
 async def _from_disk(
     core: Core, batches: Iterator[EntryBatch], batch: EntryBatch | None, through: Index
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     after = Index(0)
     while batch is not None and batch.entries[0].index <= through:
         entries = [entry for entry in batch.entries if entry.index <= through]
@@ -81,7 +81,7 @@ async def _from_disk(
         yield chunk
 
 
-async def _from_memory(core: Core, after: Index, through: Index) -> AsyncGenerator[bytes, None]:
+async def _from_memory(core: Core, after: Index, through: Index) -> AsyncGenerator[bytes]:
     while core.base.index <= after < through:
         entries = core.committed_after(
             after, through, entries_max=BATCH_ENTRIES_MAX, bytes_max=BATCH_BYTES_MAX

@@ -11,7 +11,7 @@ cycle that would keep the buffer alive until the next garbage collection.
 
 from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Generic, Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from faunadb.errors import QueryError
 from faunadb.model.audit import Change
@@ -65,7 +65,7 @@ class DocumentView(Protocol):
     ancestors: tuple[Document, ...]
 
     @property
-    def catalog(self) -> "CatalogWriter[Self]": ...
+    def catalog(self) -> CatalogWriter[Self]: ...
 
     def database(self, number: int) -> Self | None: ...
 
@@ -80,10 +80,7 @@ class DocumentView(Protocol):
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None: ...
 
 
-ViewT = TypeVar("ViewT", bound=DocumentView)
-
-
-class CatalogWriter(Generic[ViewT]):
+class CatalogWriter[ViewT: DocumentView]:
     """Writes to the system collections of one database as part of the transaction of `view`.
 
     `buffer` and `written` belong to the view, so the query reads its own catalog writes.

@@ -54,7 +54,7 @@ class CacheReads:
 
     def collection(
         self, view: CachingView, buffer: Buffer, coll: CollectionDefinition, past: int | None
-    ) -> "Collection":
+    ) -> Collection:
         return Collection(self, view, buffer, coll, past)
 
 
@@ -91,7 +91,7 @@ class Collection:
         decoder: FieldDecoder,
         wanted: Callable[[], int],
         is_wide: Callable[[], bool],
-    ) -> Iterator["DocumentBlock | CachedBlock"]:
+    ) -> Iterator[DocumentBlock | CachedBlock]:
         start, end = bounds
         first, last = self._id_from(start), self._id_from(end) - 1
         is_due = True
@@ -121,7 +121,7 @@ class Collection:
             else:
                 return
 
-    def _scanned(self, slot: Slot, first: int, last: int) -> "CachedBlock":
+    def _scanned(self, slot: Slot, first: int, last: int) -> CachedBlock:
         """Return the documents of `slot` from the ID `first` to `last`, and record that read."""
         segment = slot.segment
         if self._past is None:

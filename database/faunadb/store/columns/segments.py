@@ -42,7 +42,7 @@ class Segment(msgspec.Struct, frozen=True, eq=False, gc=False):
         """Return whether it has reached that multiple of the size of a full segment."""
         return len(self.ids) >= factor * ROWS_MAX or self.stored_bytes >= factor * BYTES_MAX
 
-    def with_fields(self, fields: dict[str, FieldArray]) -> "Segment":
+    def with_fields(self, fields: dict[str, FieldArray]) -> Segment:
         size_bytes = _size_bytes([self.ids, self.sizes, self.expiries], fields)
         return msgspec.structs.replace(self, fields=fields, size_bytes=size_bytes)
 

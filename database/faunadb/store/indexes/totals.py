@@ -158,7 +158,7 @@ def incremented(total: bytes, increment: bytes) -> bytes:
     try:
         old: Any = decode_value(total[offset:])
         sums = [*map(add, map(int, old[1]), map(int, numbers))]
-    except (Malformed, ArithmeticError, LookupError, TypeError, ValueError):
+    except Malformed, ArithmeticError, LookupError, TypeError, ValueError:
         return increment
     result = encode_total(increment[:offset], terms, sums)
     return result if len(result) <= size_bytes_max else increment

@@ -34,7 +34,7 @@ class Block(msgspec.Struct, frozen=True, gc=False):
     def __iter__(self) -> Iterator[Pair]:
         return zip(self.keys, self.raws, strict=True)
 
-    def selected(self, keep: Sequence[int]) -> "Block":
+    def selected(self, keep: Sequence[int]) -> Block:
         """Return the pairs at whose positions `keep` is true."""
         return Block(list(compress(self.keys, keep)), list(compress(self.raws, keep)))
 

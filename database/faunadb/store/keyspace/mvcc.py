@@ -19,7 +19,6 @@ whether a version is visible.
 
 import struct
 from collections.abc import Iterator
-from typing import TypeVar
 
 import msgspec
 import zstandard
@@ -58,7 +57,6 @@ _EXTENSION = PLACEHOLDER[0]
 BUFFERED = suffix(TS_MAX)  # The key suffix of a query's own write, which has no timestamp yet.
 _PREFIX, _SUFFIX = slice(-SUFFIX_BYTES), slice(-SUFFIX_BYTES, None)  # The two parts of a key.
 _pack_suffix, _unpack_suffix = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
-_Payload = TypeVar("_Payload", Fields, list[Value])
 
 Pair = tuple[bytes, bytes]  # The key of a version, including its suffix, and the encoded version.
 
@@ -184,7 +182,9 @@ def decode_original_ts(raw: bytes) -> int | None:
     return int(_ORIGINAL_TS.unpack_from(raw, PAYLOAD_OFFSETS[raw[0]] - _ORIGINAL_TS.size)[0])
 
 
-def decode_payload(raw: bytes, ts: int | None, kind: type[_Payload]) -> _Payload:
+def decode_payload[Payload: (Fields, list[Value])](
+    raw: bytes, ts: int | None, kind: type[Payload]
+) -> Payload:
     """Decode an uncompressed live version, with `ts` for `TransactionTime` unless that is None.
 
     `kind` is `dict` for a document and `list` for an index entry. Raises `Malformed` if the version

@@ -109,7 +109,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
         """The name of that demotion and of the data, or "". Equal tokens prove equal data."""
         return f"{self.demoted_us}-{self.state_hash.hex()}" if self.demoted_us else ""
 
-    def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> "StateMetadata":
+    def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> StateMetadata:
         """Return this record with the sizes of `pairs` added, or subtracted if `sign` is -1."""
         key_bytes = 0
         requests = []

@@ -199,7 +199,7 @@ class Overlay:
             self._pairs.update(transaction.writes)
         self._keys.add(self._pairs)
 
-    def over(self, reader: Reader) -> "TipReader":
+    def over(self, reader: Reader) -> TipReader:
         """Return a reader of the tip. Its scans are valid until the next `append` or `prune`."""
         if self._layers:
             for _, layer in self._layers:

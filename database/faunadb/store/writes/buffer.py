@@ -97,7 +97,7 @@ class SavedWrites(msgspec.Struct):
 
     own: dict[bytes, Entry]
     growth_bytes: int
-    order: "SortedList[bytes] | None" = None
+    order: SortedList[bytes] | None = None
 
 
 ReadState = tuple[set[bytes], list[_Span], int | None]  # Points, ranges and the earliest TTL.
@@ -142,7 +142,7 @@ class Buffer:
         self.schema_growth_bytes = 0  # The change that the writes make to `Schema.size_bytes`.
         self.is_staging = False  # True while definitions are being written for a staged schema.
 
-    def for_database(self, scope: int) -> "Buffer":
+    def for_database(self, scope: int) -> Buffer:
         """Return a buffer for another database at the same snapshot, before any write.
 
         The read set carries over, except for the dependency on this database's schema version.
@@ -151,7 +151,7 @@ class Buffer:
         self._points.discard(keys.schema_prefix(self.scope))
         return self.sharing_reads(scope)
 
-    def sharing_reads(self, scope: int) -> "Buffer":
+    def sharing_reads(self, scope: int) -> Buffer:
         """Return a buffer for another database that records its reads in this read set."""
         read_state = self._points, self._spans, self.valid_before
         buffer = Buffer(self.reader, scope, self.ts, read_state, self._known_dead)

@@ -41,7 +41,7 @@ class DeadRanges(msgspec.Struct, array_like=True):
     def __len__(self) -> int:
         return len(self._starts)
 
-    def so_far(self) -> "DeadRanges | None":
+    def so_far(self) -> DeadRanges | None:
         """Return the ranges without those added later, which need not hold for this snapshot."""
         return DeadRanges(self._starts, self._ends) if self._starts else None
 

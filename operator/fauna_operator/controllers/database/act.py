@@ -183,7 +183,7 @@ class Actor:
         try:
             await self._record({created["id"]: KeyRecord(key.name)})
             await self._write_secret(name, action.existing, entries, annotations)
-        except (Refused, Stale, WebhookDown):  # not written, so each retry would leave a key behind
+        except Refused, Stale, WebhookDown:  # not written, so each retry would leave a key behind
             await self._query(database, DELETE_KEY, id=created["id"])
             raise
 

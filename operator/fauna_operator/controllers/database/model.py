@@ -64,7 +64,7 @@ class Database(msgspec.Struct, frozen=True):
     staged_files: tuple[str, ...] = ()  # the digests of the files that the operator may have staged
 
     @classmethod
-    def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
+    def from_resource(cls, resource: Mapping[str, Any]) -> Database:
         """Parse a FaunaDatabase. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
         deleted_at = metadata.get("deletionTimestamp")
@@ -104,7 +104,7 @@ class Database(msgspec.Struct, frozen=True):
         return self.cluster not in ("", self.spec.cluster_ref.name)
 
     @property
-    def in_target(self) -> "Database":
+    def in_target(self) -> Database:
         """The resource as far as it can be observed in the target of a move, without its schema."""
         return msgspec.structs.replace(
             self, cluster="", spec=msgspec.structs.replace(self.spec, schema=None)

@@ -50,7 +50,7 @@ class Schedule(msgspec.Struct, frozen=True):
     deleting: bool = False
 
     @classmethod
-    def from_resource(cls, resource: Mapping[str, Any]) -> "Schedule":
+    def from_resource(cls, resource: Mapping[str, Any]) -> Schedule:
         """Parse a FaunaScheduledBackup. Raises `msgspec.ValidationError` if it is malformed."""
         metadata = resource["metadata"]
         return cls(

@@ -213,7 +213,7 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     data, unless `spec.keep` is true."""
 
     @classmethod
-    def from_resource(cls, resource: Mapping[str, Any]) -> "Record":
+    def from_resource(cls, resource: Mapping[str, Any]) -> Record:
         """Return the record in a FaunaBackup's status, unless that belongs to another UID."""
         status = {} if has_foreign_status(resource) else resource.get("status") or {}
         return decode_status(status, cls)

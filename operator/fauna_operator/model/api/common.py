@@ -7,15 +7,13 @@ moves it there, and `decode_status` moves it back.
 
 from collections.abc import Mapping
 from functools import cache
-from typing import Annotated, Any, TypedDict, TypeVar, get_args
+from typing import Annotated, Any, TypedDict, get_args
 
 import msgspec
 
 from fauna_operator.model.api.markers import INTERNAL, REQUIRED, Keywords, Length, Pattern, Rule
 from fauna_operator.model.enums import AnyReason, ConditionStatus
 from fauna_operator.model.objects import Manifest, Object
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 Int32 = Annotated[int, Keywords(format="int32")]
 Int64 = Annotated[int, Keywords(format="int64")]
@@ -117,12 +115,12 @@ def has_foreign_status(resource: Object) -> bool:
     return bool(observed_uid) and observed_uid != resource["metadata"]["uid"]
 
 
-def decode_status(status: Mapping[str, Any] | None, kind: type[S]) -> S:
+def decode_status[S: msgspec.Struct](status: Mapping[str, Any] | None, kind: type[S]) -> S:
     """Decode a stored status. Raises `msgspec.ValidationError` if it is malformed."""
     return msgspec.convert(_flattened(status), kind)
 
 
-def stored_status(resource: Object, kind: type[S]) -> S:
+def stored_status[S: msgspec.Struct](resource: Object, kind: type[S]) -> S:
     """Decode the status of a resource, with the default in place of each malformed field.
 
     It is for code that reads the resources of another controller, and must not fail on one of them.
@@ -130,7 +128,7 @@ def stored_status(resource: Object, kind: type[S]) -> S:
     return decode_leniently(_flattened(resource.get("status")), kind, {})
 
 
-def decode_leniently(fields: Object, kind: type[S], fallback: Object) -> S:
+def decode_leniently[S: msgspec.Struct](fields: Object, kind: type[S], fallback: Object) -> S:
     """Decode the well-formed `fields`. `fallback` has a value for each field without a default."""
     try:
         return msgspec.convert(fields, kind)

@@ -11,9 +11,7 @@ its default in the CRD, unless it is None. The fields of a status have no defaul
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum, auto
-from typing import Any, Literal, TypeVar
-
-T = TypeVar("T", bound=type)
+from typing import Any, Literal
 
 
 @dataclass(frozen=True)
@@ -94,7 +92,7 @@ Marker = Length | Range | Pattern | Rule | DecodedAs | Keywords | Flag
 _ATTRIBUTE = "__markers__"
 
 
-def marked(*markers: Marker) -> Callable[[T], T]:
+def marked[T: type](*markers: Marker) -> Callable[[T], T]:
     """Return a class decorator that applies `markers` to every use of the class."""
 
     def register(cls: T) -> T:

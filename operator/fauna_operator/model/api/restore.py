@@ -262,7 +262,7 @@ class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
     each recent restore, a lost write can have a later transaction time."""
 
     @classmethod
-    def between(cls, last_write_us: int, now: float) -> "DataLoss":
+    def between(cls, last_write_us: int, now: float) -> DataLoss:
         """Return the range from the last restored transaction, which may be ahead of `now`."""
         return cls(iso(last_write_us / 1e6), iso(max(now, last_write_us / 1e6)))
 

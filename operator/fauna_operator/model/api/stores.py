@@ -204,11 +204,11 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         return fields
 
     @property
-    def without_keys(self) -> "BackupStore":
+    def without_keys(self) -> BackupStore:
         """Return the store for a pod that only lists or deletes, which needs no key."""
         return msgspec.structs.replace(self, encryption=None)
 
-    def with_keys_of(self, default: "BackupStore | None") -> "BackupStore":
+    def with_keys_of(self, default: BackupStore | None) -> BackupStore:
         """Return this store, with the keys of a cluster's store unless it names its own.
 
         A cluster that has keys thus never writes or restores a backup that is not authenticated.
@@ -217,7 +217,7 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
             return self
         return msgspec.structs.replace(self, encryption=default.encryption)
 
-    def below(self, subpath: str) -> "BackupStore":
+    def below(self, subpath: str) -> BackupStore:
         """Return the store for a subfolder, or this one if it already ends with that folder.
 
         >>> BackupStore(s3=S3Store("b", prefix="a/")).below("c").below("c").location

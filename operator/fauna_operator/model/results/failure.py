@@ -13,7 +13,7 @@ class Failure(msgspec.Struct, frozen=True):
     needed_bytes: Annotated[int, msgspec.Meta(ge=0, le=2**50)] = 0  # of scratch space
 
     @classmethod
-    def from_message(cls, message: str, chars_max: int | None = None) -> "Failure":
+    def from_message(cls, message: str, chars_max: int | None = None) -> Failure:
         """Parse the last line of a termination message.
 
         Any other line, such as the end of a traceback, becomes the detail, cut to `chars_max`.

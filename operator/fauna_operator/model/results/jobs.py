@@ -5,7 +5,7 @@ lost with its pod. The defaults of a Job's result therefore describe one that is
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
@@ -14,7 +14,6 @@ from fauna_operator.model.api.cluster.status import BootstrapSource
 from fauna_operator.model.api.measurements import Measurement, Measurements
 from fauna_operator.model.api.units import format_millis
 
-Result = TypeVar("Result", bound=msgspec.Struct)
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
 
 
@@ -164,7 +163,7 @@ def updated_warnings(earlier: Sequence[str], later: Sequence[str]) -> tuple[str,
     return (*(text for text in earlier if text.partition(": ")[0] not in codes), *later)
 
 
-def decode_result(line: str, result_type: type[Result]) -> Result:
+def decode_result[Result: msgspec.Struct](line: str, result_type: type[Result]) -> Result:
     """Decode a Job's result. A line that is not a JSON object counts as not available.
 
     Raises `msgspec.ValidationError` if a field has the wrong type.

@@ -56,9 +56,7 @@ def driver(request: pytest.FixtureRequest) -> Iterator[Driver]:
 
 
 @pytest.fixture
-def scenario(
-    members: Cluster, root: Client, driver: Driver, tmp_path: Path
-) -> Iterator["Scenario"]:
+def scenario(members: Cluster, root: Client, driver: Driver, tmp_path: Path) -> Iterator[Scenario]:
     started = Scenario(members, root, driver, tmp_path / "secret")
     yield started
     started.close()

@@ -1,6 +1,6 @@
 module faunadb/tests/godriver
 
-go 1.22
+go 1.27.0
 
 require github.com/fauna/fauna-go/v3 v3.0.0
 

@@ -6,7 +6,7 @@ import sys
 import tracemalloc
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import Mock
 
 import msgspec
@@ -35,7 +35,6 @@ from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.workqueue import ReconcileLoop
 from support.k8s.paged_api import PagedApi
 
-T = TypeVar("T")
 # Each fits in the 1.5 MiB that etcd stores.
 SHAPES = {
     "empty objects": "[" + ",".join(["{}"] * 100_000) + "]",
@@ -62,7 +61,7 @@ def _recursion_limit() -> Iterator[None]:
     sys.setrecursionlimit(limit)
 
 
-def call(api: PagedApi, work: Callable[[Kube], Awaitable[T]]) -> T:
+def call[T](api: PagedApi, work: Callable[[Kube], Awaitable[T]]) -> T:
     async def main() -> T:
         async with api.client() as client:
             return await work(client)

@@ -263,7 +263,7 @@ def test_kopf_receives_only_outlines_and_a_new_watch_asks_for_a_list(
 
 
 def test_api_server_certificate_needs_no_key_identifiers(tmp_path: Path) -> None:
-    """kubectl accepts such a certificate, but the default context of Python 3.13 rejects it."""
+    """kubectl accepts such a certificate, but the default context of Python rejects it."""
     tls = context_without_key_identifiers(tmp_path)
 
     async def main() -> None:

@@ -155,7 +155,7 @@ class ParallelReconciler(FakeReconciler):
 
 @pytest.mark.slow
 def test_loop_survives_failure_inside_task_group() -> None:
-    """In Python 3.11 a failed task group can leave its parent task marked as cancelling."""
+    """A failed task group must not leave its parent task marked as cancelling."""
     recorder = Recorder()
 
     async def main() -> None:

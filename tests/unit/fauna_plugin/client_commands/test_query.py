@@ -19,7 +19,7 @@ from fauna_plugin.client_commands import forwarded
 def test_request_goes_to_the_named_cluster_and_database(line, fields, monkeypatch):
     sent, words = [], line.split()
     monkeypatch.setattr(forwarded, "connect", lambda _, *target: nullcontext(target))
-    monkeypatch.setattr("faunadb.cli.query.report.report", lambda *request: sent.append(request))
+    monkeypatch.setattr("faunadb.cli.query.command.report", lambda *request: sent.append(request))
 
     CliRunner().invoke(forwarded.query, [*words, "--database=shop"], catch_exceptions=False)
 

@@ -149,7 +149,7 @@ class FakeAdministration:
     async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
         self._record((after, fresh))
 
-        async def chunks() -> AsyncGenerator[bytes, None]:
+        async def chunks() -> AsyncGenerator[bytes]:
             yield b"two "
             yield b"blocks"
 
@@ -166,7 +166,7 @@ class FakeAdministration:
     async def log(self, start: int) -> LogStream:
         self._record(start)
 
-        async def chunks() -> AsyncGenerator[bytes, None]:
+        async def chunks() -> AsyncGenerator[bytes]:
             yield b"three "
             yield b"records"
 
@@ -397,7 +397,7 @@ async def test_aborted_download_logs_no_error(
 ) -> None:
     ended = asyncio.Event()
 
-    async def endless() -> AsyncGenerator[bytes, None]:
+    async def endless() -> AsyncGenerator[bytes]:
         while True:
             yield bytes(65_536)
             await asyncio.sleep(0)

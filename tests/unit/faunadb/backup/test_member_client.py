@@ -83,7 +83,7 @@ class FakeMember:
         if start < self.first:
             raise AdminError("log_gone", "compacted", first=self.first)
 
-        async def chunks() -> AsyncGenerator[bytes, None]:
+        async def chunks() -> AsyncGenerator[bytes]:
             if self.block is not None:
                 yield self.block
                 return

@@ -135,7 +135,7 @@ class FakeMember:
             *self.incarnation, 1000, self._chunks(transfer, blocks_max), transfer.close
         )
 
-    async def _chunks(self, transfer: Transfer, blocks_max: int) -> AsyncGenerator[bytes, None]:
+    async def _chunks(self, transfer: Transfer, blocks_max: int) -> AsyncGenerator[bytes]:
         async with aclosing(self.reader.download(transfer)) as chunks:
             async for chunk in chunks:
                 self.history.commit(1)

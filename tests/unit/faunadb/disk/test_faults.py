@@ -46,7 +46,7 @@ def run_until_fault(kind: str, number: int, rng: Random) -> Storage:
     storage = Storage(SimDisk(rng, plan=plan), Random(1))
     try:
         run_workload(storage, LEADER)
-    except (PowerLoss, OSError):
+    except PowerLoss, OSError:
         storage.directory = None
     except Corrupt as error:  # an I/O error while reading a snapshot
         if not isinstance(error.__cause__, OSError):

@@ -398,7 +398,7 @@ while number < 4000:
 """
 
 
-def spawn(root: Path, limit: int) -> "subprocess.Popen[str]":
+def spawn(root: Path, limit: int) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [sys.executable, "-P", "-c", WRITER_SCRIPT, str(root), str(limit)],
         env={"PYTHONPATH": os.pathsep.join(sys.path)},
@@ -408,7 +408,7 @@ def spawn(root: Path, limit: int) -> "subprocess.Popen[str]":
     )
 
 
-def check_after_kill(root: Path, child: "subprocess.Popen[str]") -> int:
+def check_after_kill(root: Path, child: subprocess.Popen[str]) -> int:
     """Assert that the state is exactly that of the last reported transaction or the next one.
 
     Returns the number of transactions applied.

@@ -55,7 +55,7 @@ def case_pairs(text: str) -> list[str]:
     ]
 
 
-# The digests are those of Python 3.11, and must never change.
+# The digests come from a Python whose own Unicode is 14.0, and must never change.
 OPERATIONS: dict[str, tuple[Callable[[str], object], str]] = {
     "words": (
         lambda text: [*map(words.folded, words.split_tokens(" a".join(text)))],
@@ -90,6 +90,8 @@ def test_later_and_corrected_characters_have_their_former_properties() -> None:
     assert ["a", "b"] == words.split_tokens("a\u1c89b")
     assert parse_integer("\U00011f57", 10, 0, 9) is None
     assert "a\U0001171eς" == pinned(str.lower, "A\U0001171eΣ")
+    assert "ʕς ʖς aʕς" == pinned(str.lower, "ʕΣ ʖΣ AʕΣ")
+    assert [(0, 1)] == spans(r"\p{Ll}", "ʕ")
     assert [(0, 1)] == spans(r"a\b", "a\u1c89")
     assert [(1, 2)] == spans("(?iu)[\u0263-\u0264]", "\ua7cb\u0264")
     assert [(0, 0)] == spans(r"\B", "")
@@ -125,7 +127,6 @@ def test_table_has_the_characters_of_its_version() -> None:
 
 def test_later_character_is_left_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here the capital Ä counts as later, so that ä has no upper case either."""
-    monkeypatch.setattr(unicode, "_IS_NATIVE", False)
     monkeypatch.setattr(unicode, "_RUN_ENDS", (ord("Ä"), ord("Ä") + 1))
 
     assert "ÄÄöbÄ" == pinned(str.lower, "ÄÄÖBÄ")

@@ -1,8 +1,4 @@
-"""Configuration of the anyio pytest plugin, so that async tests run on uvloop as the server does.
-
-Note: on CPython 3.11, asyncio's own server leaks a socket that it accepts in the loop iteration in
-which it closes. The resulting warning then appears in an unrelated test.
-"""
+"""Configuration of the anyio pytest plugin, so that async tests run on uvloop like the server."""
 
 from typing import Any
 

@@ -97,7 +97,7 @@ class Host:
         salt: bytes = b"s" * 16,
         nonce: bytes | None = None,
         cluster: str = CLUSTER,
-        sink: "MemorySink | None" = None,
+        sink: MemorySink | None = None,
     ) -> None:
         self.handler = RecordingHandler()
         self.id = MemberId(number)
@@ -580,7 +580,7 @@ async def test_random_bytes_at_the_peer_port_are_harmless(folder: Path) -> None:
             writer.write(starts[nth % 3] + rng.randbytes(300))
             try:
                 await asyncio.wait_for(reader.read(), HANG_S)
-            except (OSError, ssl.SSLError):
+            except OSError, ssl.SSLError:
                 continue
             finally:
                 writer.transport.abort()
@@ -597,7 +597,7 @@ class MemorySource:
         self.offsets: list[int] = []
         self.acknowledged = 0
 
-    async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
+    async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes]:
         for offset in range(int(acceptance), len(self.data), self._block_bytes):
             self.offsets.append(offset)
             yield self.data[offset : offset + self._block_bytes]
@@ -612,7 +612,7 @@ class MemorySink:
         self.fail_at, self.outcome = fail_at, Outcome.STORED
         self.errors: list[tuple[MemberId, str]] = []
 
-    async def begin(self, sender: MemberId, offer: bytes) -> "MemorySink":
+    async def begin(self, sender: MemberId, offer: bytes) -> MemorySink:
         assert (1, b"offer") == (sender, offer)
         self.acceptance = b"%d" % len(self.data)
         return self

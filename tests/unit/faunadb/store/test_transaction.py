@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.errors import DecoderOverflow, QueryError
+from faunadb.errors import QueryError
 from faunadb.model.schema import Bound, Document, IndexDefinition
 from faunadb.model.values import TRANSACTION_TIME, Date, Fields, Ref, Time, Value
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
@@ -441,7 +441,7 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
         deep = [deep]
     harness = StoreHarness()
     harness.run(put_document(collection(), 1, {"a": deep}))
-    has_overflowed = False
+    overflows = 0
 
     def read_below(levels: int) -> None:
         if levels:
@@ -453,10 +453,9 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
         view = harness.view()  # A view decodes the version only once.
         try:
             read_below(levels)
-        except RecursionError as error:
-            has_overflowed |= isinstance(error, DecoderOverflow)
-    # From Python 3.12 on, the decoder does not count towards the limit, so each read succeeds.
-    assert (sys.version_info < (3, 12)) == has_overflowed
+        except RecursionError:
+            overflows += 1
+    assert 0 < overflows < sys.getrecursionlimit() // 7
 
 
 def test_index_paths_traverse_objects_arrays_and_references() -> None:

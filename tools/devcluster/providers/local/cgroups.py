@@ -34,7 +34,7 @@ class Hierarchies:
     version: int
 
     @classmethod
-    def mounted(cls, mounts: str) -> "Hierarchies":
+    def mounted(cls, mounts: str) -> Hierarchies:
         """Parse the text of /proc/mounts."""
         found = [line.split()[1:4] for line in mounts.splitlines()]
         first = {Path(at): options for at, kind, options in found if kind == "cgroup"}

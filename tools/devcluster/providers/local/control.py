@@ -194,5 +194,5 @@ class ControlPlane:
         """Return whether the API server is ready."""
         try:
             return self.api.text("/readyz") == "ok"
-        except (OSError, HTTPException, Refused):
+        except OSError, HTTPException, Refused:
             return False

@@ -27,7 +27,7 @@ class Ledger:
         unfinished.rename(folder / "ledger.json")
 
     @classmethod
-    def load(cls, folder: Path) -> "Ledger | None":
+    def load(cls, folder: Path) -> Ledger | None:
         """Read the ledger, or return None if there is no cluster."""
         try:
             text = (folder / "ledger.json").read_text()

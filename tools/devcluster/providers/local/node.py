@@ -163,7 +163,7 @@ class Node:
             self.load(archive)
         self.machine.stop("containerd", signal.SIGTERM)
 
-    def copy_images(self, source: "Node") -> None:
+    def copy_images(self, source: Node) -> None:
         """Copy the images of another node, whose containerd must be stopped.
 
         Layers and blobs are immutable, so they are hard-linked, which is much faster than an

@@ -61,7 +61,7 @@ def issue_all(layout: Layout) -> None:
         _openssl(
             *("req", "-x509", *KEY, "-keyout", f"{ca}.key", "-out", f"{ca}.crt"),
             *("-days", DAYS, "-subj", f"/CN=fauna-local-{ca}"),
-            *("-addext", "keyUsage=critical,keyCertSign"),  # Python 3.13 requires it
+            *("-addext", "keyUsage=critical,keyCertSign"),  # Python requires it
             folder=folder,
         )
     _openssl("genrsa", "-out", "sa.key", "2048", folder=folder)

@@ -83,7 +83,7 @@ class Source:
     mode: str | None = None
     snapshot_ts: str = ""  # identifies an export of `faunadb export`
     databases: dict[str, DatabaseDefinition] = field(default_factory=dict)  # listed, by folder
-    children: list[tuple[DatabaseDefinition, "Source"]] = field(default_factory=list)  # found
+    children: list[tuple[DatabaseDefinition, Source]] = field(default_factory=list)  # found
 
 
 def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Source:

@@ -55,7 +55,7 @@ def _mongodb_value(json: Any) -> Any:
     if any(name[:1] == "$" for name in json):
         try:
             return _mongodb_wrapper(json)
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             text = msgspec.json.encode(json).decode()[:80]
             raise InvalidRecord(f"{text} is not valid Extended JSON") from None
     return _mongodb_object(json)

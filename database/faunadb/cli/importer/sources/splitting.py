@@ -14,7 +14,6 @@ from faunadb.cli.importer.sources.files import DAMAGE
 
 RECORD_BYTES_MAX = 64 * 1024 * 1024  # The rest of a file is not read after a longer record.
 CHUNK_BYTES = 256 * 1024
-# Possessive quantifiers would be simpler, but they match wrongly before Python 3.11.5.
 _STRING = rb'"[^"\\\n]*(?:\\.[^"\\\n]*)*"'
 _UP_TO_BRACKET = re.compile(rb'[^"\[\]{}]*(?:%b[^"\[\]{}]*)*' % _STRING)
 _SCALAR = re.compile(rb'[^",\[\]{}\n]*(?:%b[^",\[\]{}\n]*)*' % _STRING)
@@ -38,7 +37,7 @@ class Line(msgspec.Struct, frozen=True, gc=False):
     problem: str = ""
     original: bytes = b""
 
-    def rejected(self, problem: str) -> "Line":
+    def rejected(self, problem: str) -> Line:
         return msgspec.structs.replace(self, problem=problem)
 
 

@@ -31,7 +31,7 @@ class Wide:
     __slots__ = ("size",)
     size: int
 
-    def select(self, index: Array) -> "Wide":
+    def select(self, index: Array) -> Wide:
         """Return the rows at `index`."""
         raise NotImplementedError
 

@@ -42,14 +42,14 @@ class Rows(Wide):
             return as_index(places) + self.index.start if self.index.start else as_index(places)
         return self.index.take(as_index(places))
 
-    def select(self, index: Array) -> "Rows":
+    def select(self, index: Array) -> Rows:
         return Rows(self.scan, self.block, self.rows_at(index), self.at, self.author)
 
     def take(self, places: Places) -> Scanned:
         own = (self.rows_at(places) - self.block.start).tolist()
         return Scanned(self.scan, self.block, own, self.at, self.author)
 
-    def for_predicate(self) -> "Rows":
+    def for_predicate(self) -> Rows:
         return Rows(self.scan, self.block, self.index, None, None)
 
     def field(self, rt: Runtime, name: str) -> Wide:
@@ -152,7 +152,7 @@ class Unread(Wide):
         self.array = array
         self.size = rows.size
 
-    def select(self, index: Array) -> "Unread":
+    def select(self, index: Array) -> Unread:
         return Unread(self.origin, self.rows.select(index), self.name, self.array)
 
     def take(self, places: Places) -> Column:

@@ -4,7 +4,7 @@ Each function returns None where NumPy's result could differ from that of FQL.
 """
 
 from bisect import bisect_left
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from datetime import tzinfo
 from types import NoneType
 from typing import Any
@@ -21,11 +21,13 @@ from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.model.values import LONG_MAX, Long, Ref, Time
 from faunadb.model.zones import utc_offset_s
 
-COMPARISONS = {
+COMPARISONS: dict[str, Callable[[Any, Any], Array]] = {
     "==": np.equal, "!=": np.not_equal,
     "<": np.less, "<=": np.less_equal, ">": np.greater, ">=": np.greater_equal,
 }  # fmt: skip
-ARITHMETIC = {"+": np.add, "-": np.subtract, "*": np.multiply, "/": np.divide, "%": np.fmod}
+ARITHMETIC: dict[str, Callable[..., Array]] = {
+    "+": np.add, "-": np.subtract, "*": np.multiply, "/": np.divide, "%": np.fmod,
+}  # fmt: skip
 ROUNDINGS = {"floor": np.floor, "ceil": np.ceil}  # the functions of `Math`
 ZONE_DAYS_MAX = 2048  # The days in one batch for which the offset of a zone is looked up.
 _NUMBERS = frozenset({int, float})

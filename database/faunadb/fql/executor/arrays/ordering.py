@@ -53,7 +53,8 @@ def _within_margin(
     limit = np.inf if bound is None else sign * bound
     if len(estimates) > count:  # The exact values of that many rows are at most this.
         limit = min(limit, np.partition(estimates, count - 1)[count - 1] + column.margin)
-    return estimates - column.margin <= limit
+    may_lead: Array = estimates - column.margin <= limit
+    return may_lead
 
 
 def _ranks(rt: Runtime, column: Wide) -> Array | None:

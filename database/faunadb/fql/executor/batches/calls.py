@@ -6,7 +6,7 @@ memo for all of its batches, so each such expression is evaluated once.
 
 from collections.abc import Callable, Container, Sequence
 from operator import attrgetter, itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.batches import control
@@ -30,7 +30,6 @@ BATCH_STEPS_MAX = 250_000
 Memo = dict[Any, Any]
 _CONTEXT, _IS_TOO_LARGE = "context", "is too large"  # Keys of a memo. The others are syntax nodes.
 _code_of, _author_of, _captured_of = map(attrgetter, ("code", "author", "captured"))
-T = TypeVar("T")
 
 
 def mapped(rt: Runtime, functions: Column, column: Column, at: int | None, memo: Memo) -> Column:
@@ -72,7 +71,7 @@ def _in_columns(
     return as_callback(rt, at, within_memory, rt, memo, call_each, rt, functions, [column], memo)
 
 
-def as_callback(rt: Runtime, at: int | None, call: Callable[..., T], *args: Any) -> T:
+def as_callback[T](rt: Runtime, at: int | None, call: Callable[..., T], *args: Any) -> T:
     """Return `call(*args)`, which evaluates the callbacks of a set with the time `at`."""
     saved = rt.effect_limit, rt.at
     rt.effect_limit = min(rt.effect_limit, READ)
@@ -121,7 +120,7 @@ def _cannot_write(rt: Runtime, function: Any) -> bool:
     return not uses.may_write and FunctionDefinition not in map(type, named)
 
 
-def within_memory(rt: Runtime, memo: Memo, evaluate: Callable[..., T], *args: Any) -> T | None:
+def within_memory[T](rt: Runtime, memo: Memo, evaluate: Callable[..., T], *args: Any) -> T | None:
     """Return `evaluate(*args)`, or None if this or an earlier batch has needed too many steps."""
     held = rt.steps_left - BATCH_STEPS_MAX
     if _IS_TOO_LARGE in memo:

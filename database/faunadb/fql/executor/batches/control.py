@@ -6,7 +6,7 @@ for, but is left out of the statistics and of the plans.
 
 from collections.abc import Callable
 from copy import copy
-from typing import Any, TypeVar
+from typing import Any
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, OverBudget
@@ -18,10 +18,9 @@ BATCH_ROWS = 512  # The most rows for which an expression is evaluated at once.
 SUBQUERY_ROWS_MIN = 4  # The plan of a subquery.
 BATCH_ROWS_MIN = 8  # The reading of documents.
 COMPUTED_ROWS_MIN = 32  # Only the calls of a function.
-T = TypeVar("T")
 
 
-def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
+def batched[T](rt: Runtime, read: Callable[..., T], *args: Any) -> T:
     """Return `read(*args)`, during which sets are read in batches. It must have no effects.
 
     Logins and indexed computed fields are evaluated by row, because their steps are limited.
@@ -36,7 +35,7 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         return read(*args)
     except NeedsRows as error:
         reason = str(error)
-    except (QueryError, RecursionError):
+    except QueryError, RecursionError:
         reason = ""
     finally:
         rt.is_batched = None
@@ -47,7 +46,7 @@ def batched(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
     return by_row(rt, read, *args)
 
 
-def by_row(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
+def by_row[T](rt: Runtime, read: Callable[..., T], *args: Any) -> T:
     """Return `read(*args)`, during which only the plain evaluator runs."""
     saved = rt.is_batched
     rt.is_batched = False
@@ -57,7 +56,7 @@ def by_row(rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         rt.is_batched = saved
 
 
-def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) -> T:
+def with_surplus[T](rt: Runtime, steps: int, read: Callable[..., T], *args: Any) -> T:
     """Return `read(*args)`, which evaluates rows that the query may not need.
 
     Raises `NeedsRows` if it fails, or needs more than `steps` beyond the `STEPS_ON_LOOP` that
@@ -84,7 +83,7 @@ def with_surplus(rt: Runtime, steps: int, read: Callable[..., T], *args: Any) ->
     rt.refill = None if refill is None else limited_refill
     try:
         return read(*args)
-    except (QueryError, Malformed):
+    except QueryError, Malformed:
         raise NeedsRows from None  # No handler of query errors may see an error of a batch.
     except OverBudget as over:
         if over.resource != "steps":

@@ -55,7 +55,7 @@ class Documents(Column):
         self.scans = scans
         self._fields: dict[str, tuple[Context, Column]] = {}
 
-    def take(self, places: Places) -> "Documents":
+    def take(self, places: Places) -> Documents:
         return Documents(selected(self._values, places), self.scans)
 
     def ids(self) -> list[int]:
@@ -103,7 +103,7 @@ class Documents(Column):
             _load(rt, unread, unread[0].scan.at)
         return [doc.version or doc.scan.load(rt, doc) for doc in docs]
 
-    def for_predicate(self, rt: Runtime) -> "Documents":
+    def for_predicate(self, rt: Runtime) -> Documents:
         """Return the arguments of a read predicate, which no context has chosen."""
         docs = [
             Doc(doc.coll, doc.id, scan=doc.scan, values=doc.values, version=version, epoch=rt.epoch)
@@ -162,7 +162,7 @@ class Scanned(Documents):
                 doc.version, doc.epoch, doc.version_at = version, scan.epoch, scan.at
         return self._values
 
-    def take(self, places: Places) -> "Scanned":
+    def take(self, places: Places) -> Scanned:
         own = selected(self._places, places)
         part = Scanned(self._scan, self._block, own, self.at, self.author, self._terms)
         if self._values:

@@ -25,9 +25,7 @@ AHEAD_ROW_STEPS = 256
 _EMPTY = Batch(Column([]), [].__getitem__)
 
 
-def read_ahead(
-    rt: Runtime, rows: int, read: Callable[[], control.T], batches: int = 1
-) -> control.T:
+def read_ahead[T](rt: Runtime, rows: int, read: Callable[[], T], batches: int = 1) -> T:
     """Return `read()`, which has a surplus, within the steps for that many `rows` and `batches`."""
     return control.with_surplus(rt, min(AHEAD_ROW_STEPS * rows, BATCH_STEPS_MAX * batches), read)
 

@@ -22,6 +22,7 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import SetValue
 from faunadb.fql.runtime.view import CachedBlock, DocumentRows, RowBlock
 from faunadb.model.schema import IndexDefinition
+lazy from faunadb.fql.executor.arrays.batch import scanned
 
 ALL = sys.maxsize  # The number of elements that a consumer of the whole set wants.
 _UNCOUNTED = repeat(None)
@@ -183,8 +184,6 @@ class CachedScan(BlockScan):
         self._is_wide.count = 0
         if block is None or not hasattr(block, "array"):
             return None
-        from faunadb.fql.executor.arrays.batch import scanned  # noqa: PLC0415 - it needs NumPy
-
         places = range(block.read_count, min(len(block), block.read_count + wanted))
         before = rt.view.bytes_read
         block.read(places.stop)

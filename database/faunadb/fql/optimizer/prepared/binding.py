@@ -194,9 +194,7 @@ class Statements:
         self._last = statement
         return Binding(plan, arguments, source, filters, reader, at)
 
-    def bind_each(
-        self, rt: Runtime, sets: Sequence[SetValue]
-    ) -> "tuple[Binding, list[Any]] | None":
+    def bind_each(self, rt: Runtime, sets: Sequence[SetValue]) -> tuple[Binding, list[Any]] | None:
         """Return the binding of the first set for no goal, and the `arguments` of each set or None.
 
         The sets may differ only in the values that their filters capture, and in their terms.

@@ -50,7 +50,7 @@ def _is_quick(pattern: str, text_chars: int, later_letters: str) -> bool:
         tree = _parse(translated, re.ASCII)
         analysis = _Analysis(text_chars, ignores_case="(?i" in translated)
         visits = analysis.visits(tree)
-    except (QueryError, re.error, OverflowError):
+    except QueryError, re.error, OverflowError:
         return False
     is_anchored = len(tree) and str(tree[0]) == "(AT, AT_BEGINNING_STRING)"
     starts = 1 if is_anchored else text_chars + 1

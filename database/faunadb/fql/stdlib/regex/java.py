@@ -246,8 +246,7 @@ class _Translator:
         if text in ("*", "+") or text.endswith(",}"):
             self.groups[-1].unbounded = True
         suffix = self.pattern[self.at + width : self.at + width + 1]
-        # Use an atomic group, because Python 3.11 mishandles possessive quantifiers on groups.
-        if suffix == "+":
+        if suffix == "+":  # possessive
             self.out.insert(self.atom, "(?>")
             text = f"{text})"
             width = width + 1
@@ -350,7 +349,7 @@ class _Translator:
             self._emit(self._quoted(self.pattern[self.at + 2 : end]), end + 2 - self.at)
         elif following == "b":
             self._emit(self.boundary, 2)
-        elif following == "B":  # Before Python 3.14, that of `re` never matches an empty text.
+        elif following == "B":
             self._emit(f"(?:(?!{self.boundary}))", 2)
         elif following == "Z":
             self._emit(self._line_pattern("Z"), 2)

@@ -43,7 +43,7 @@ def check_pairs(pairs: Sequence[Pair], load: Load) -> None:
         for raw in set(map(value_of, pairs)) - {mvcc.DELETED}:
             version = raw if raw[0] < mvcc.COMPRESSED else mvcc.uncompressed(raw)
             _skip_value(version[mvcc.PAYLOAD_OFFSETS[version[0]] :])
-    except (LookupError, msgspec.DecodeError, RecursionError):
+    except LookupError, msgspec.DecodeError, RecursionError:
         raise Malformed("a part has a value that is not an encoded version") from None
 
 

@@ -270,7 +270,7 @@ class World:
 
     def _store(self, manifest: Manifest, now: float) -> None:
         made = {"uid": f"new-{self._steps}", "resourceVersion": "1", "creationTimestamp": iso(now)}
-        item = deepcopy(manifest) | {"status": {"phase": "Pending"}}
+        item: Manifest = deepcopy(manifest) | {"status": {"phase": "Pending"}}
         item["metadata"] |= made
         self._objects[item["kind"], item["metadata"]["name"]] = item
 

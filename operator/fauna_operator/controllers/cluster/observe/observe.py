@@ -151,7 +151,7 @@ async def _read_restore_requests(
     """Return the accepted in-place FaunaRestores of this cluster, the running one first."""
     try:
         items = await kube.find("FaunaRestore", desired.namespace)
-    except (Refused, Stale):  # the CRD is not installed, or RBAC denies access
+    except Refused, Stale:  # the CRD is not installed, or RBAC denies access
         # An API server that is starting up also denies requests briefly. If a restore is in
         # progress, an empty result would cancel it.
         if any(pvc.restore for pvc in inventory.pvcs):
@@ -161,7 +161,7 @@ async def _read_restore_requests(
     for item in items:
         try:
             request = RestoreRequest.from_resource(item)
-        except (KeyError, msgspec.ValidationError):
+        except KeyError, msgspec.ValidationError:
             continue
         in_place = request.spec.target.in_place
         targets_cluster = in_place is not None and in_place.cluster_ref.name == desired.name

@@ -36,7 +36,7 @@ async def read_archived_index(
         return 0
     try:
         report = await find_report(kube, read_report, desired, source)
-    except (Refused, Unreachable):  # the condition Recoverable has the cause
+    except Refused, Unreachable:  # the condition Recoverable has the cause
         return 0
     return report.archived_index if report.incarnation == source.incarnation else 0
 

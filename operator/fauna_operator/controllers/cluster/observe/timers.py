@@ -9,7 +9,7 @@ leader was unavailable) the affected timers restart, because the state may have 
 """
 
 from collections.abc import Collection
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -19,8 +19,6 @@ from fauna_operator.model.observed import CallResponse
 
 GAP_S_MAX = 30.0  # a longer gap between two observations restarts the timers
 GAP_STATES = ("archive_gap", "segment_damaged")  # of a replayer
-
-Subject = TypeVar("Subject")
 
 
 class Timers:
@@ -166,7 +164,7 @@ class Timers:
             return set(self._started_at.get("no_contact", ()))
         return set(leader.missing_member_ids)
 
-    def _durations(
+    def _durations[Subject](
         self, timer: str, active: Collection[Subject], now_s: float
     ) -> dict[Subject, float]:
         """Return how long each key has been continuously in `active`, and reset all other keys."""

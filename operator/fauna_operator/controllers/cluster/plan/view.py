@@ -54,27 +54,27 @@ class Outcome(msgspec.Struct, frozen=True):
     uses_node_list: bool = False  # the actions depend on nodes other than the cluster's own
 
     @classmethod
-    def stop(cls, reason: AnyReason, message: str) -> "Outcome":
+    def stop(cls, reason: AnyReason, message: str) -> Outcome:
         """Report a blocker and end planning."""
         return cls(blocked=(Blocked(reason, message, final=True),))
 
     @classmethod
-    def note(cls, reason: AnyReason, message: str) -> "Outcome":
+    def note(cls, reason: AnyReason, message: str) -> Outcome:
         """Report a blocker and let later rules run."""
         return cls(blocked=(Blocked(reason, message),))
 
-    def until_scheduled(self, *pods: Pod | None) -> "Outcome":
+    def until_scheduled(self, *pods: Pod | None) -> Outcome:
         """If all of `pods` are unschedulable, declare that the blockers await the scheduler."""
         if not pods or not all(pod is not None and pod.unschedulable for pod in pods):
             return self
         blocked = (msgspec.structs.replace(each, awaits_scheduler=True) for each in self.blocked)
         return Outcome(self.actions, tuple(blocked))
 
-    def using_node_list(self, *, condition: bool = True) -> "Outcome":
+    def using_node_list(self, *, condition: bool = True) -> Outcome:
         """If `condition` holds, declare that the actions require a fresh list of all nodes."""
         return msgspec.structs.replace(self, uses_node_list=True) if condition else self
 
-    def repeating(self, call: CallLeader, response: CallResponse, pause_s: float) -> "Outcome":
+    def repeating(self, call: CallLeader, response: CallResponse, pause_s: float) -> Outcome:
         """Add `call` once its last response is `pause_s` old. Until then, the later rules run."""
         return Outcome((*self.actions, call), self.blocked) if response.age_s >= pause_s else self
 

@@ -46,7 +46,7 @@ class ClusterRole(msgspec.Struct, frozen=True):
         """Return the change that the request with this code caused, or None."""
         return next((each for each in self.history if code and each.code == code), None)
 
-    def is_later_than(self, other: "ClusterRole | None") -> bool:
+    def is_later_than(self, other: ClusterRole | None) -> bool:
         """Return whether this role replaces `other`. None stands for that of a new primary."""
         return _order(self) > _order(other or ClusterRole())
 

@@ -261,7 +261,7 @@ class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
     """When the cluster's latest turn began."""
 
     @classmethod
-    def from_status(cls, status: "ClusterStatus") -> "Upgrade | None":
+    def from_status(cls, status: ClusterStatus) -> Upgrade | None:
         """Return the upgrade in a FaunaCluster's status, or None if it has no valid one."""
         try:
             return msgspec.convert(status.get("upgrade"), cls)

@@ -250,7 +250,10 @@ def test_key_decides_the_algorithm() -> None:
         "EdDSA": ed25519.Ed25519PrivateKey.generate(),
         "HS256": "s" * 32,
     }
-    tokens = {name: jwt.encode({}, key, name) for name, key in {**signers, "none": None}.items()}
+    tokens = {
+        name: jwt.encode({}, key and jwt.Key.load(key, name), name)
+        for name, key in {**signers, "none": None}.items()
+    }
     for name, signer in signers.items():
         fields = jwt.get_algorithm_by_name(name).to_jwk(signer, as_dict=True)
         for declared in (name, None):

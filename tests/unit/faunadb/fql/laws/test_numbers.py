@@ -57,7 +57,7 @@ def double_power(a, b):
         return math.nan
     try:
         return math.pow(a, b)
-    except (OverflowError, ValueError):  # The result is infinite, or it is not a real number.
+    except OverflowError, ValueError:  # The result is infinite, or it is not a real number.
         if a < 0 and not b.is_integer():
             return math.nan
         return math.copysign(math.inf, a if b % 2 == 1 else 1)

@@ -168,7 +168,7 @@ def test_arbitrary_json_is_decoded_or_rejected(query: Any, arguments: Any) -> No
     for form in Format:
         try:
             decode(query, arguments, form)
-        except (InvalidRequest, InvalidTemplateValue):
+        except InvalidRequest, InvalidTemplateValue:
             continue
 
 
@@ -177,7 +177,7 @@ def test_arbitrary_json_is_decoded_or_rejected(query: Any, arguments: Any) -> No
 def test_arbitrary_bytes_are_decoded_or_rejected(body: bytes) -> None:
     try:
         decode_request(body, Format.TAGGED)
-    except (InvalidRequest, InvalidTemplateValue):
+    except InvalidRequest, InvalidTemplateValue:
         return
 
 

@@ -50,7 +50,7 @@ def test_time_is_parsed_and_formatted_in_utc(text: str, formatted: str) -> None:
         "2023-02-29T00:00:00Z",
         "2024-04-31T00:00:00+02:00",
         "2023-01-01T24:00:01Z",
-        "2023-01-00T24:00:00Z",  # The parser of Python 3.14 accepts it.
+        "2023-01-00T24:00:00Z",  # Python's parser accepts it.
         "2023-01-01T25:00:00Z",
         "2023-01-01T00:60:00Z",
         "2023-01-01T00:00:60Z",

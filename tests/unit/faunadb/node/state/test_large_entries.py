@@ -5,7 +5,6 @@ A member that waits for a checkpoint stands for one whose flush takes long.
 
 from collections.abc import Generator
 from random import Random
-from typing import TypeVar
 
 import msgspec
 import pytest
@@ -31,7 +30,6 @@ from support.node.cluster import Cluster, Host, query
 from support.node.helpers import value
 from support.node.live import LiveCluster
 
-T = TypeVar("T")
 PAIRS_MAX = 30
 SCHEMA = """Collection.create({name: "B", indexes: {
     byTag: {terms: [{field: ".tags", mva: true}]}, sorted: {values: [{field: ".n"}]}}}).name"""
@@ -62,7 +60,7 @@ def leader(three: Cluster) -> Host:
     return leader
 
 
-def result_of(steps: Generator[None, None, T]) -> T:
+def result_of[T](steps: Generator[None, None, T]) -> T:
     while True:
         try:
             next(steps)
