@@ -258,6 +258,7 @@ def _long_stages() -> dict[str, Stage]:
         (PYTHON, "-m", "bench.scaling", "--output", "bench/results/scaling.json"),
         (PYTHON, "-m", "bench.two_clusters", "--output", "bench/results/two-clusters.json"),
         (PYTHON, "-m", "bench.operations", "--output", "bench/results/operations.json"),
+        (PYTHON, "-m", "bench.reports", "--output", "bench/results/reports.json"),
         (PYTHON, "-m", "bench.compare.report"),
         (PYTHON, "-m", "bench.sizing_report"),
     ]

@@ -64,7 +64,7 @@ def use(client: Client, author: Author, book: Book, new: BookCreate, change: Boo
     change = {"loud": "A"}  # type: ignore[typeddict-unknown-key]
     change = {"ttl": datetime.max}  # type: ignore[typeddict-unknown-key]
     new["shape"] = {"kind": "flat", "size": 1}  # type: ignore[typeddict-item]
-    book["title"]  # type: ignore[misc]
+    book["title"]  # type: ignore[index]
     author.name  # type: ignore[misc]
     book.fields["author"].name  # type: ignore[misc]
     total(book)  # type: ignore[arg-type]

@@ -5,7 +5,9 @@ The processes and the images of a tree have the packages and the Python that it 
 
 import os
 import re
+import tomllib
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from devcluster.failures import CommandFailed
@@ -44,15 +46,23 @@ class Tree:
         """The variables that make a new Python process run this version of the database."""
         paths = [self.root / "database"]
         if self.root != REPOSITORY:
-            paths.append(startup := self.root.with_name("startup"))
-            if not startup.exists():
-                python = environment_of_image(self.root, self.root.with_name("venv"))
-                startup.mkdir()
-                (startup / "sitecustomize.py").write_text(_SWITCH.format(python=str(python)))
+            paths.append(_startup_folder(self.root))
         return {"PYTHONPATH": os.pathsep.join(map(str, paths))}
 
 
 WORKING_TREE = Tree(REPOSITORY)
+
+
+@cache
+def _startup_folder(root: Path) -> Path:
+    """Return a folder for PYTHONPATH that gives a process the Python and the version of a tree."""
+    python = environment_of_image(root, root.with_name("venv"))
+    project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
+    folder = root.with_name("startup")
+    (metadata := folder / "faunadb_kubernetes.dist-info").mkdir(parents=True)
+    (metadata / "METADATA").write_text("Name: {name}\nVersion: {version}\n".format_map(project))
+    (folder / "sitecustomize.py").write_text(_SWITCH.format(python=str(python)))
+    return folder
 
 
 def previous_version(folder: Path) -> Tree:

@@ -8,7 +8,7 @@ import typing
 from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
 from dataclasses import FrozenInstanceError
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, overload
 
 from fauna_client.values.scalars import Moment
 from fauna_client.values.serialization import Serializable
@@ -167,7 +167,13 @@ class Document(_Identified[Coll_co, Id_co], Generic[F_co, Coll_co, Id_co]):
     def reference(self) -> Reference[Coll_co, Id_co]:
         return Reference(coll=self.coll, id=self.id, name=vars(self).get("name"))
 
-    def __getitem__(self: Document[dict[str, Any]], name: str) -> Any:
+    @overload
+    def __getitem__(self: Document[dict[str, Any]], name: str) -> Any: ...
+
+    @overload  # A document with generated types is read through `fields`, but `dict` accepts it.
+    def __getitem__(self, name: Never) -> Any: ...
+
+    def __getitem__(self, name: str) -> Any:
         return self.fields[name] if name in self.fields else self._metadata()[name]
 
     def get(self: Document[dict[str, Any]], name: str, default: Any = None) -> Any:
@@ -182,7 +188,7 @@ class Document(_Identified[Coll_co, Id_co], Generic[F_co, Coll_co, Id_co]):
     def __len__(self) -> int:
         return len(self.keys())
 
-    def keys(self) -> KeysView[str]:
+    def keys(self) -> KeysView[Any]:
         return self._to_json().keys()
 
     def values(self) -> ValuesView[Any]:

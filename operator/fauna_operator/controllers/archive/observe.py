@@ -17,6 +17,7 @@ from fauna_operator.model import Desired, names
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
+from fauna_operator.model.nodes import Node
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import backup_in_use
 from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_managed, is_owned_by
@@ -109,7 +110,8 @@ async def _with_usable_selector(
     if rules.node_selector.items() <= live.items():
         return desired
     with suppress(Refused):  # The operator may lack the permission.
-        if not await kube.find("Node", "", rules.node_selector):
+        labels = [Node.from_resource(item).labels async for item in kube.scan("Node", "")]
+        if not any(rules.node_selector.items() <= each.items() for each in labels):
             rules = msgspec.structs.replace(rules, node_selector=live)
     spec = msgspec.structs.replace(desired.spec, scheduling=rules)
     return msgspec.structs.replace(desired, spec=spec)

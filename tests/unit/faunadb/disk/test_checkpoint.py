@@ -169,6 +169,7 @@ def test_start_returns_to_the_checkpoint(machine: Machine, fail: Callable[[Machi
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # by earlier tests
 def test_checkpoint_without_a_pin_is_destroyed(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
