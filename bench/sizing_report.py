@@ -26,7 +26,7 @@ GUIDE = results.ROOT / "docs" / "how-to" / "size.md"
 PERFORMANCE = results.ROOT / "docs" / "explanation" / "performance.md"
 VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
 FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
-SMALL, MEDIUM, LARGE = "100", "1024", "10240"  # the runs of `bench.large_member`, in MiB
+SMALL, MEDIUM = "100", "1024"  # the runs of `bench.large_member`, in MiB
 READS_PER_S = 3000
 STEPS = {
     "replace": "Member replaced",
@@ -179,14 +179,10 @@ def _measurements(sizing: dict[str, Any], large: dict[str, Any]) -> Iterator[Row
     yield "Measure", "Result"
     yield "100 KB documents on a 2 GiB volume", _figures("MiB", sizing.get("mib_on_2_gib_volume"))
     yield "State against JSON, 2 KB of English", _figures("times", sizing.get("english_to_json"))
-    starts = (_find(large, size, "power-loss", "seconds") for size in (SMALL, LARGE))
-    yield "Start after a power loss, with 100 MiB and 10 GiB", _figures("s", *starts)
-    key = "kib_per_update_and_member"
-    written = (_find(large, size, "updates", key) for size in (MEDIUM, LARGE))
-    yield (
-        "Disk writes for an update of an 8 KB document, with 1 GiB and 10 GiB",
-        _figures("KiB", *written),
-    )
+    starts = (_find(large, size, "power-loss", "seconds") for size in (SMALL, MEDIUM))
+    yield "Start after a power loss, with 100 MiB and 1 GiB", _figures("s", *starts)
+    written = _find(large, MEDIUM, "updates", "kib_per_update_and_member")
+    yield "Disk writes for an update of an 8 KB document, with 1 GiB", _figures("KiB", written)
     for title, size, step, period in (
         ("a snapshot, 1 GiB, full rate", MEDIUM, "join", "writes_during_snapshot"),
         ("a backup, 1 GiB, half rate", MEDIUM, "backup-latency", "writes"),
