@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 import click
@@ -22,9 +22,6 @@ lazy import httpx
 from faunadb.cli.options import option_group
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.trust import verifying_context
-
-if TYPE_CHECKING:
-    import httpx
 
 ENDPOINT_DEFAULT = "http://127.0.0.1:8443"
 SECRET_DEFAULT = "secret"  # noqa: S105 - the default secret of `faunadb dev`

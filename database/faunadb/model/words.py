@@ -26,7 +26,7 @@ RULES_VERSION = 3  # Increase it with any change to the words or to the entries 
 WORD_CHARS_MAX = 64  # A longer word is truncated.
 DEFAULT_LANGUAGE = "english"
 NO_LANGUAGE = "none"
-# The first two are variants. A member of 0.5.0 could not maintain an index with the other two.
+# Two variants, and two that not every member of a rolling update has.
 _NOT_OFFERED = {"porter", "dutch_porter", "earlymodernenglish", "ukrainian"}
 LANGUAGES = (*[name for name in Stemmer.algorithms() if name not in _NOT_OFFERED], NO_LANGUAGE)
 # The earliest version of the stemmer with the same stems, so that an upgrade rebuilds no index.

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.errors import QueryError
+from faunadb.errors import DecoderOverflow, QueryError
 from faunadb.model.schema import Bound, Document, IndexDefinition
 from faunadb.model.values import TRANSACTION_TIME, Date, Fields, Ref, Time, Value
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
@@ -441,7 +441,7 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
         deep = [deep]
     harness = StoreHarness()
     harness.run(put_document(collection(), 1, {"a": deep}))
-    overflows = 0
+    overflows: list[type] = []
 
     def read_below(levels: int) -> None:
         if levels:
@@ -453,9 +453,10 @@ def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
         view = harness.view()  # A view decodes the version only once.
         try:
             read_below(levels)
-        except RecursionError:
-            overflows += 1
-    assert 0 < overflows < sys.getrecursionlimit() // 7
+        except RecursionError as error:
+            overflows.append(type(error))
+    assert 0 < len(overflows) < sys.getrecursionlimit() // 7
+    assert DecoderOverflow not in overflows  # The decoder does not count towards the limit.
 
 
 def test_index_paths_traverse_objects_arrays_and_references() -> None:
