@@ -78,9 +78,23 @@ MUTATIONS = (
     Mutation(
         name="scan in a function reads history for a caller without history_read",
         file="fql/runtime/authorization.py",
-        old="    if past is None or past.author is rt.context:\n",
+        old="    if (chooser := _time_chooser(rt, at)) is None:\n",
         new="    if True:\n",
         test=SCANS,
+    ),
+    Mutation(
+        name="function with a role checks a past version that its caller has passed",
+        file="fql/runtime/chosen_times.py",
+        old="    if at.author is context or at == context.called_at:\n",
+        new="    if True:\n",
+        test="tests/unit/faunadb/fql/test_past_arguments.py::test_only_the_current_owner_gets_current_data",
+    ),
+    Mutation(
+        name="function that is called in the past reads the present with its role",
+        file="fql/runtime/authorization.py",
+        old="    if past is None and not rt.in_predicate:\n",
+        new="    if False:\n",
+        test="tests/unit/faunadb/fql/test_past_arguments.py::test_call_in_the_past_does_not_reach_the_present_through_a_set",
     ),
     Mutation(
         name="scanned document keeps the privileges of the function that found it",

@@ -27,6 +27,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.chosen_times import require_call_time, with_call_time
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, Privileges, ReadTime, RoleCall
 from faunadb.fql.runtime.errors import permission_denied
 from faunadb.fql.runtime.passed_documents import passing_context
@@ -112,12 +113,18 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
     passer = None if context.call is None else passed_by(rt, doc.coll, doc.author)
     if passer is not None and not rt.run_as(passer, may_read, rt, doc, document, at):
         return False
+    if at is None and rt.past_snapshot is None and context.called_at is None:
+        return True
+    chooser = _time_chooser(rt, at)
+    return chooser is None or rt.run_as(chooser, _may_read_version, rt, doc, document, at)
+
+
+def _time_chooser(rt: Runtime, at: int | None) -> Context | None:
+    """Return another context that chose the time of a read or of the current call, or None."""
     past = at if type(at) is ReadTime else rt.past_snapshot
-    if past is not None and past.author is not context:
-        chooser = rt.context_for(past.author)
-        if not rt.run_as(chooser, _may_read_version, rt, doc, document, at):
-            return False
-    return True
+    if past is None and not rt.in_predicate:
+        past = rt.context.called_at
+    return None if past is None or past.author is rt.context else rt.context_for(past.author)
 
 
 def passed_by(rt: Runtime, coll: int, author: Context | None) -> Context | None:
@@ -133,6 +140,8 @@ def current_read_grant(rt: Runtime, reader: Context, coll: int, at: int | None) 
     Returns None for any other read, which can need the privileges of other times and contexts.
     """
     if at is not None or rt.past or rt.past_snapshot is not None or coll < USER_COLLECTION_MIN:
+        return None
+    if reader.called_at is not None:
         return None
     if reader.role:
         return ALLOW_ALL if reader.role in SERVER_ROLES else DENY_ALL
@@ -161,7 +170,7 @@ def is_granted(
 
     if rt.redefined or rt.effect_limit < READ or rt.computing:
         return False
-    if coll < USER_COLLECTION_MIN or rt.past_snapshot is not None:
+    if coll < USER_COLLECTION_MIN or rt.past_snapshot is not None or reader.called_at is not None:
         return False
     if type(at) is ReadTime or at != rt.base_at:
         return False
@@ -174,14 +183,14 @@ def is_granted(
 
 def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
     """Return whether `may_read` allows every version of a collection at `at`, with no predicate."""
+    if type(at) is ReadTime:
+        require_call_time(rt, at)
     if not _collection_grant(rt, _read_action(rt, at), coll).always:
         return False
     if _needs_past_privilege(rt, at) and not _in_past(rt, _collection_grant, "read", coll).always:
         return False
-    past = at if type(at) is ReadTime else rt.past_snapshot
-    if past is None or past.author is rt.context:
+    if (chooser := _time_chooser(rt, at)) is None:
         return True
-    chooser = rt.context_for(past.author)
     return rt.run_as(chooser, _collection_grant, rt, _read_action(rt, at), coll).always
 
 
@@ -304,7 +313,7 @@ def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> 
     grant = rt.grants.get(key)
     if grant is None:
         grant = rt.grants[key] = _find_grant(rt, "call", (function.name, function.alias))
-    return _grant_allows(rt, grant, args)
+    return grant.always or rt.run_as(with_call_time(rt, rt.context), _grant_allows, rt, grant, args)
 
 
 def may_ever_write(context: Context, schema: Schema) -> bool:

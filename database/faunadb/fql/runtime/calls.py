@@ -12,6 +12,7 @@ from typing import Any
 from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.authorization import as_role, could_call_in_past, may_call
+from faunadb.fql.runtime.chosen_times import with_call_time
 from faunadb.fql.runtime.context import Context, RoleCall
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
@@ -157,7 +158,8 @@ def body_context(rt: Runtime, definition: FunctionDefinition) -> Context:
     """
     context = rt.caller if definition.written_by == "user" else rt.context
     if definition.role is not None:
-        context = as_role(context, definition.role, RoleCall(context, definition.signature))
+        call = RoleCall(context, definition.signature)
+        context = as_role(with_call_time(rt, context), definition.role, call)
     return context if definition.written_by == "admin" else context.with_cap()
 
 

@@ -58,6 +58,7 @@ class Context(msgspec.Struct, frozen=True):
     - `function_role` is the role that replaced the caller's roles, or "" if none has.
     - `capped` denies access to the collections that are reserved for admins.
     - `call` is the innermost call of a function with a role.
+    - `called_at` is set if a limited caller made that call, or an outer one, inside its own `at`.
     """
 
     role: str = "admin"
@@ -83,6 +84,7 @@ class Context(msgspec.Struct, frozen=True):
     function_role: str = ""
     capped: bool = False
     call: RoleCall | None = None
+    called_at: ReadTime | None = None
 
     @property
     def sees_schema(self) -> bool:

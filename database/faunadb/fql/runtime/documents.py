@@ -20,6 +20,8 @@ from faunadb.fql.runtime.authorization import (
     may_read,
 )
 from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.chosen_times import require_call_time
+from faunadb.fql.runtime.context import ReadTime
 from faunadb.fql.runtime.errors import NotIndexable, null_access, query_error
 from faunadb.fql.runtime.page_time import PageTime, on_page, pinned, unpinned
 from faunadb.fql.runtime.staged_view import ACCESS_RULES, StagedView, require_active_rules
@@ -210,10 +212,13 @@ def read(rt: Runtime, doc: Doc) -> Document | None:
 
 def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     """Return the version of `doc` at `at`, or None if it is missing or unreadable."""
-    if at is not None and type(at) is PageTime:
-        if rt.pages is not None:
-            rt.pages.add(doc, at)
-        return on_page(rt, at, _read_on_page, rt, doc)
+    if at is not None:
+        if type(at) is PageTime:
+            if rt.pages is not None:
+                rt.pages.add(doc, at)
+            return on_page(rt, at, _read_on_page, rt, doc)
+        if type(at) is ReadTime:
+            require_call_time(rt, at)
     if rt.effect_limit < READ:
         rt.require_effect(READ, "Reading a document")
     is_cached = doc.epoch == rt.epoch and doc.version_at == at

@@ -152,7 +152,9 @@ def test_index_entry_is_judged_by_the_version_that_it_belongs_to(shared: Store) 
     assert [1, 0] == [shared.data(text, who) for who in ("admin", HISTORIAN)]
 
 
-@pytest.mark.parametrize("text", ["at (THEN) { text(Note(2)) }", "text(at (THEN) { Note(2) })"])
+@pytest.mark.parametrize(
+    "text", ["at (THEN) { text(Note(2)) }", "let d = at (THEN) { Note(2) }; at (THEN) { text(d) }"]
+)
 def test_function_role_does_not_grant_history_to_its_caller(shared: Store, text: str) -> None:
     text = text.replace("THEN", shared.then)
 
