@@ -28,7 +28,7 @@ from pathlib import Path
 from bench.compare import results
 from bench.compare.measure import cpu_s
 from bench.compare.mongodb import mongodb
-from bench.compare.systems import environment_of, members_of, verify_checkout
+from bench.compare.systems import environment_of, members_of, program_of, verify_checkout
 
 from support.process.cluster import SECRET, MemberProcess
 
@@ -155,7 +155,7 @@ def run_faunadb(checkout: Path, path: Path, rows_count: int) -> Iterator[tuple[s
             "bulk_update": (("bulk", "update", *change, "--set", "{ quantity: 1 }"), rows_count),
             "bulk_delete": (("bulk", "delete", *change), 0),
         }
-        program = sys.executable, "-P", "-m", "faunadb"
+        program = program_of(checkout)
         access = "--endpoint", member.address.endpoint, "--secret", SECRET
         for name, (arguments, left_count) in commands.items():
             command = [*program, *arguments, *access]

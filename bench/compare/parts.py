@@ -5,7 +5,6 @@ import os
 import signal
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -341,7 +340,14 @@ def _preload(member: MemberProcess, checkout: Path, count: int) -> None:
     assert member.exit_code() == 0
     (state,) = member.data_dir.glob("state-*")
     script = checkout / "bench/preload.py"  # which knows that checkout's data directory
-    command = [*DIE_WITH_PARENT, sys.executable, "-P", str(script), str(state), str(count)]
+    command = [
+        *DIE_WITH_PARENT,
+        systems.python_of(checkout),
+        "-P",
+        str(script),
+        str(state),
+        str(count),
+    ]
     environment = os.environ | systems.environment_of(checkout)
     environment["PYTHONPATH"] += f"{os.pathsep}{checkout / 'tests'}"
     subprocess.run(command, env=environment, check=True)

@@ -19,7 +19,7 @@ from bench.compare.measure import Meter, Row, cpu_s
 from bench.compare.other_load import recording_other_load
 from bench.compare.systems import Fauna, Postgres, System, postgres_command
 
-from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, free_addresses, wait_until
+from support.process.cluster import DIE_WITH_PARENT, cluster, free_addresses, wait_until
 from support.texts import english_text
 
 LOAD_BATCH = 250
@@ -63,15 +63,17 @@ def _descendants_cpu_s() -> float:
 
 def of_faunadb(checkout: Path, data: Dataset) -> Iterator[Row]:
     """The replica joins the restored member, which has no log and must send a snapshot."""
-    environment = systems.environment_of(checkout)
-    environments = dict.fromkeys((1, 2), environment)
+    program, environment = systems.program_of(checkout), systems.environment_of(checkout)
+    programs, environments = dict.fromkeys((1, 2), program), dict.fromkeys((1, 2), environment)
 
     def backup(*arguments: str) -> None:
         store = f"--store=file://{restored.folder}/store", "--backup-id=first"
-        command = [*DIE_WITH_PARENT, *PROGRAM, "backup", *arguments, *store]
+        command = [*DIE_WITH_PARENT, *program, "backup", *arguments, *store]
         subprocess.run(command, env=os.environ | environment, capture_output=True, check=True)
 
-    with cluster(2, formed=False, started=False, environments=environments) as restored:
+    with cluster(
+        2, formed=False, started=False, programs=programs, environments=environments
+    ) as restored:
         with systems.members_of(checkout, 1) as (source, _):
             data.load(Fauna(source))
             with data.measured("backup") as row:

@@ -178,9 +178,20 @@ def environment_of(checkout: Path) -> dict[str, str]:
     return {"PYTHONPATH": str(checkout / "database"), "PYTHONDONTWRITEBYTECODE": ""}
 
 
+def python_of(checkout: Path) -> str:
+    """Return the Python of a checkout, which has its own libraries after `make dev` there."""
+    own = checkout / ".venv/bin/python"
+    return str(own) if own.exists() else sys.executable
+
+
+def program_of(checkout: Path) -> tuple[str, ...]:
+    """Return the command `faunadb` of a checkout, which needs `environment_of`."""
+    return python_of(checkout), "-P", "-m", "faunadb"
+
+
 def verify_checkout(checkout: Path) -> None:
     """Compile a checkout's modules, and assert that members would really import them."""
-    command = [sys.executable, "-P", "-c", "import faunadb.cli.main as m; print(m.__file__)"]
+    command = [python_of(checkout), "-P", "-c", "import faunadb.cli.main as m; print(m.__file__)"]
     imported = subprocess.check_output(command, env=os.environ | environment_of(checkout))
     assert Path(imported.decode()).is_relative_to(checkout), f"{checkout} is not a checkout"
 
@@ -189,8 +200,9 @@ def verify_checkout(checkout: Path) -> None:
 def members_of(checkout: Path, voters: int, spares: int = 0) -> Iterator[tuple[Cluster, Cluster]]:
     """Yield a cluster of voters, and running empty members that can be added to it."""
     count = voters + spares
-    environments = dict.fromkeys(range(1, count + 1), environment_of(checkout))
-    with cluster(count, formed=False, environments=environments) as everyone:
+    programs = dict.fromkeys(range(1, count + 1), program_of(checkout))
+    environments = dict.fromkeys(programs, environment_of(checkout))
+    with cluster(count, formed=False, programs=programs, environments=environments) as everyone:
         members = Cluster(everyone.members[:voters], everyone.folder, everyone.cluster_id)
         members.form()
         yield members, Cluster(everyone.members[voters:], everyone.folder, everyone.cluster_id)

@@ -28,6 +28,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from bench.compare.systems import python_of
 from bench.screens.applications import APPLICATIONS, SCREENS
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -59,7 +60,7 @@ def child_of(checkout: Path, data: Path, scale: float) -> Iterator[Child]:
     folder = data / hashlib.sha256(bytes(checkout)).hexdigest()[:12]
     path = os.pathsep.join(str(checkout / source) for source in SOURCES)
     with subprocess.Popen(
-        [sys.executable, "-m", "bench.screens.child", str(checkout), str(folder), str(scale)],
+        [python_of(checkout), "-m", "bench.screens.child", str(checkout), str(folder), str(scale)],
         cwd=ROOT,
         env=os.environ | {"PYTHONPATH": path, "PYTHONHASHSEED": "0"},
         stdin=subprocess.PIPE,
