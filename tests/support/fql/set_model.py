@@ -139,10 +139,14 @@ class Modelled(NamedTuple):
     text: str
     elements: Callable[[Data], list[Any]]
     kind: str  # "document", "owner", "number" or "object"
+    has_order: bool = False  # whether `order` has sorted it, or a part of it
 
     def then(self, text: str, step: Callable[[Data, list[Any]], Any], kind: str = "") -> Modelled:
         return Modelled(
-            self.text + text, lambda data: list(step(data, self.elements(data))), kind or self.kind
+            self.text + text,
+            lambda data: list(step(data, self.elements(data))),
+            kind or self.kind,
+            text.startswith(".order(") or (self.has_order and not text.startswith(".groupBy(")),
         )
 
 
@@ -236,10 +240,14 @@ def _steps(rng: random.Random, source: Modelled, depth: int) -> list[Modelled]:
         then(".reverse()", lambda _, items: items[::-1]),
         then(f".take({3 * count})", lambda _, items: items[: 3 * count]),
         then(f".drop({count})", lambda _, items: items[count:]),
-        then(f".concat({other.text})", lambda data, items: items + other.elements(data)),
+        then(f".concat({other.text})", lambda data, items: items + other.elements(data))._replace(
+            has_order=source.has_order or other.has_order
+        ),
         then(rng.choice((".toSet()", ".pageSize(3)")), lambda _, items: items),
     ]
-    if source.kind != "object":
+    if source.kind != "object" and source.has_order:
+        steps += 2 * [then(".distinct()", lambda _, items: dict.fromkeys(items))]
+    elif source.kind != "object":
         steps.append(then(".distinct()", lambda _, items: sorted(set(items), key=rank)))
     if source.kind == "document":
         return steps + _document_steps(rng, source)

@@ -639,7 +639,7 @@ class ReverseSet(SetValue):
 
 @dataclass(slots=True, unsafe_hash=True)
 class DistinctSet(SetValue):
-    """The distinct elements of a set, sorted by the total order."""
+    """The distinct elements of a set, in its order if `order` has set that, or else by value."""
 
     tag = "distinct"
     source: SetValue
@@ -647,7 +647,15 @@ class DistinctSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        if _has_chosen_order(self.source):
+            return ArraySet(batched(rt, self._in_order, rt)).elements(rt, after)
         return ArraySet(ordered(rt, self.unsorted(rt), BY_VALUE, None)).elements(rt, after)
+
+    def _in_order(self, rt: Runtime) -> list[Any]:
+        found = DistinctValues()
+        for batch in batches_of(rt, open_set(rt, self.source, None, Demand.WHOLE)):
+            found.add(rt, batch.column.values())
+        return found.values
 
     def unsorted(self, rt: Runtime) -> list[Any]:
         return batched(rt, self._unsorted, rt)
@@ -799,6 +807,13 @@ def _evaluated(
     rt: Runtime, source: SetValue, functions: Sequence[Any], at: int | None, after: Any = None
 ) -> Iterator[Evaluated | WideBatch]:
     return evaluated(rt, open_set(rt, source, after, Demand.WHOLE), functions, at)
+
+
+def _has_chosen_order(source: SetValue) -> bool:
+    """Return whether `order` determines the order of a set, or of one of its parts."""
+    if isinstance(source, OrderSet | GroupSet):
+        return isinstance(source, OrderSet)
+    return any(map(_has_chosen_order, parts_of(source).values()))
 
 
 def head(source: SetValue, count: int, after: Any = None) -> SetValue:

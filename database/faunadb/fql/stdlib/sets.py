@@ -165,7 +165,10 @@ def flat_map(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
 
 @method("Set#", "distinct", "() => Set<A>")
 def distinct(rt: Runtime, this: SetValue) -> SetValue:
-    """Return the set without duplicates. Only the query's memory limits their number.
+    """Return the set without duplicates, sorted by value unless the set has an `order`.
+
+    In that case, the first of equal elements keeps its place. Only the query's memory limits the
+    number of elements.
 
     Book.all().map(.genre).distinct() // => { data: ["novel", "play"] }
     """

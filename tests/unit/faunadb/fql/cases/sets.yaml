@@ -46,6 +46,7 @@ cases:
   - {query: "N.all().order(.kind, desc(.n)).map(.n).take(6).toArray()", is: [8, 6, 4, 2, 0, 9]}
   - {query: "N.all().order(.n).reverse().first()!.n", is: 9}
   - {query: "N.all().map(.kind).distinct().toArray()", is: [even, odd]}
+  - {query: "N.all().order(desc(.kind)).map(.kind).distinct().take(1).toArray()", is: [odd]}
   - {query: "N.all().map(.n).includes(3.0)", is: true}
   - {query: "N.all().any(.n == 5)", is: true}
   - {query: "N.all().every(.n < 5)", is: false}
