@@ -94,6 +94,7 @@ def run(
         return attempt(explain=explain, is_repeated=False)
     except PageIsWritten:
         view.discard_writes()
+        view.past_reads.clear()
     except OverBudget:
         if not (budget.deep and budget.has_read_ahead):
             raise

@@ -74,6 +74,7 @@ class ReadView:
         self.snapshot_ts = buffer.ts
         self.found_dead = buffer.found_dead  # Shared with the views of other databases.
         self.bytes_read = 0  # The uncompressed size of the versions returned so far.
+        self.past_reads: dict[int, int] = {}  # See `View.past_reads`.
         self.cached_reads: dict[str, int] = {}  # The documents from `cache`, by collection.
         self._meter = meter_of(buffer.reader)
         self._decoded = DecodedVersions(self._meter)
@@ -405,6 +406,7 @@ class ReadView:
             if definition is None
             else collection_horizon(definition, now),
         )
+        self.past_reads[coll] = min(at, self.past_reads.get(coll, at))
         return at
 
     def _index_context(self, coll: CollectionDefinition, past: int | None = None) -> IndexContext:

@@ -376,6 +376,10 @@ def describe_definition(rt: Runtime, doc: Doc) -> str:
     return f"{coll} with id {doc.id}" if doc.name is None else f"{coll} `{doc.name}`"
 
 
+def _names_resource(privileges: Any) -> bool:
+    return type(privileges) is dict and "resource" in privileges
+
+
 def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence[str] = ()) -> Doc:
     """Merge `data` into a definition or secret, or `replace` all of its fields except `keep`."""
     check_write_allowed(rt, "replace" if replace else "update", "write", doc.coll)
@@ -384,6 +388,8 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
         key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS
     }
     base = {key: value for key, value in document.data.items() if key not in _INTERNAL_FIELDS}
+    if doc.coll == SystemCollection.ROLE and _names_resource(data.get("privileges")):
+        base.pop("privileges", None)  # A merge would keep the actions that the update omits.
     merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
     for kept in ("global_id", "audience", "mode_ts", "restored", *keep):
         if kept in base:

@@ -249,6 +249,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
     stored = apply_patch(document.data, provided)
     updated = authorize_update(rt, document, stored, ttl)
     if not raw:
+        authorize_expiry(rt, document, data.get("ttl"))
         reject_reserved_fields(data, RESERVED_FIELDS, "update", subject)
     if failures := _dotted_names(document.data, provided, ()):
         raise constraint_error("update", subject, failures)
@@ -282,6 +283,7 @@ def replace(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
     updated = authorize_update(rt, document, without_nulls(provided), ttl)
     if not raw:
+        authorize_expiry(rt, document, data.get("ttl"))
         reject_reserved_fields(data, RESERVED_FIELDS, "update", subject)
     fields = apply_defaults(rt, definition, provided, "update", subject)
     put(rt, definition, updated, fields, ttl, ("update", subject))
@@ -314,7 +316,7 @@ def version_to_replace(rt: Runtime, doc: Doc) -> Document:
         else Doc(doc.coll, doc.id, None, doc.author, name=doc.name, cause=doc.cause),
     )
     if rt.pages is not None:
-        rt.pages.check_write(doc, document)
+        rt.pages.check_write(rt.view, doc, document)
     if document is None:
         raise not_found_error(rt, doc)
     return document
@@ -337,6 +339,13 @@ def authorize_update(rt: Runtime, old: Document, stored: Fields, ttl: Any) -> Do
         lambda: [predicate_document(rt, updated, old), pending_document(rt, updated, stored, ttl)],
     )
     return updated
+
+
+def authorize_expiry(rt: Runtime, old: Document, ttl: Any) -> None:
+    """Check the `delete` privilege if the explicit `ttl` of a write shortens a document's life."""
+    if type(ttl) is Time and (old.ttl is None or ttl < old.ttl):
+        doc = Doc(old.coll, old.id)
+        authorize(rt, "delete", old.coll, lambda: [predicate_document(rt, doc, old)])
 
 
 def put(

@@ -12,7 +12,7 @@ from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
 from faunadb.fql.runtime.page_time import PageDocuments, PageTime, pinned
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.runtime.values import Doc, SetValue
+from faunadb.fql.runtime.values import Doc, Id, SetValue
 
 
 def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict[str, Any]:
@@ -35,10 +35,22 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
         return page_object(rt, source, size, cursor.position)
     if rt.may_write:
         rt.pages = rt.pages or PageDocuments(are_current=False)
+        if _carries_records(source):
+            rt.pages.carried_us = min(time.micros, rt.pages.carried_us or time.micros)
     items, after = _page_at(rt, time, source, size, cursor.position)
     if after is None:
         return {"data": items}
     return {"data": items, "after": time.run(rt, encode_cursor, rt, source, after, size)}
+
+
+def _carries_records(source: SetValue) -> bool:
+    """Return whether a cursor has stored objects or tuples with IDs, as `freeze_order` does."""
+    if type(source) is ArraySet:
+        return any(
+            type(item) is dict or (type(item) is list and Id in map(type, item))
+            for item in source.items
+        )
+    return any(map(_carries_records, parts_of(source).values()))
 
 
 def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position: Any) -> Page:

@@ -18,8 +18,8 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.context import SERVER_ROLES, Context
 from faunadb.fql.runtime.state import Past, Runtime
-from faunadb.fql.runtime.values import Doc, Id, SetValue
-from faunadb.fql.runtime.view import Document
+from faunadb.fql.runtime.values import Doc, SetValue
+from faunadb.fql.runtime.view import Document, View
 
 _PLAIN = frozenset({type(None), bool, int, float, str})
 
@@ -94,13 +94,15 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
     kind = type(value)
     if kind is list or kind is dict:
         rt.charge(1 + (len(value) >> 2))
-        if _PLAIN.issuperset(map(type, value if kind is list else value.values())):
+        if rt.pages is None and _PLAIN.issuperset(
+            map(type, value if kind is list else value.values())
+        ):
             return value
         if kind is list:
             return [pinned(rt, item, time) for item in value]
         return {key: pinned(rt, item, time) for key, item in value.items()}
     if rt.pages is not None:
-        rt.pages.add(value, time)
+        rt.pages.add(value)
         if rt.pages.are_current:
             return value
     if kind is Doc and value.at is None:
@@ -126,25 +128,29 @@ class PageIsWritten(Exception):
 
 @dataclass(slots=True)
 class PageDocuments:
-    """The documents that the later pages of a query which may write have shown.
+    """What the later pages of a query which may write have shown.
 
-    `keys` has the `Doc.key` of each. `ids` has the IDs that were copied into other values, with the
-    time of those values. `are_current` is set for the second evaluation of the query.
+    - `keys` has the `Doc.key` of each document.
+    - `has_copies` is set if they had any other value, which may come from any document of the
+      collections that they read.
+    - `carried_us` is the time of the records that a cursor itself has carried, from any collection.
+    - `are_current` is set for the second evaluation of the query.
     """
 
     are_current: bool
     keys: set[tuple[int, int | str]] = field(default_factory=set)
-    ids: dict[int, int] = field(default_factory=dict)
+    has_copies: bool = False
+    carried_us: int | None = None
 
-    def add(self, value: Any, time: PageTime) -> None:
+    def add(self, value: Any) -> None:
         if type(value) is Doc:
             self.keys.add(value.key)
-        elif type(value) is Id:
-            self.ids[value.value] = min(time.micros, self.ids.get(value.value, time.micros))
+        elif not isinstance(value, SetValue):
+            self.has_copies = True
 
-    def check_write(self, doc: Doc, current: Document | None) -> None:
+    def check_write(self, view: View, doc: Doc, current: Document | None) -> None:
         """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
-        shown_us = self.ids.get(doc.id)
+        shown_us = view.past_reads.get(doc.coll, self.carried_us) if self.has_copies else None
         is_outdated = shown_us is not None and ((current and current.ts) or 0) > shown_us
         if not self.are_current and (is_outdated or doc.key in self.keys):
             raise PageIsWritten

@@ -324,6 +324,11 @@ class View(Protocol):
         ...
 
     @property
+    def past_reads(self) -> dict[int, int]:
+        """The earliest time at which each collection was read, if that is before the snapshot."""
+        ...
+
+    @property
     def cached_reads(self) -> Mapping[str, int]:
         """The number of documents that the column cache has supplied, by collection."""
         ...

@@ -44,7 +44,7 @@ PAUSED_OBJECTS_MAX = 400_000  # about 12 MiB of the smallest objects
 PAUSE_FRAMES = 30  # of the stack, which is about twice what a pause needs
 _TOO_SLOW = (
     "The query did not finish within its timeout. Nothing was applied. Process less data per "
-    "query, or raise the query timeout."
+    "query, or raise the query timeout and any `query_timeout_ms` of the database."
 )
 Failure = OverBudget | FaunaError
 

@@ -178,6 +178,61 @@ def test_write_from_outdated_values_is_refused(shop):
     assert [0, 0, 1, 1] == shop.data("Order.all().toArray().map(.n)")
 
 
+BY_CODE = "Part.firstWhere(.code == x.code)!"
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "is_current"),
+    [
+        ("Part.all() { code, n }", BY_CODE, True),
+        ("Line.all().map(l => Part.firstWhere(.code == l.code)! { code, n })", BY_CODE, True),
+        ("Set.sequence(1, 7).map(i => { id: i, n: Part(i).n })", "Part(x.id)", True),
+        ("Line.all().map(l => { code: l.code, n: l.available })", BY_CODE, True),
+        ("(Part.all() { code, n }).where(.n > 0)", BY_CODE, False),
+        ("(Part.all() { code, n }).order(.code)", BY_CODE, False),
+        ("Part.all().map(p => { id: p.id.toString(), n: p.n }).take(5)", "Part(x.id)", False),
+        ("Line.all().flatMap(l => Part.where(.code == l.code) { code, n })", BY_CODE, False),
+        (
+            "Part.all().groupBy(.code, { n: Set.sum(.n) })",
+            "Part.firstWhere(.code == x.key)!",
+            False,
+        ),
+    ],
+)
+def test_copied_value_loses_no_update_however_the_document_is_found(source, target, is_current):
+    store = EngineStore(typechecked=False)
+    store.data("""
+      Collection.create({ name: 'Part' })
+      Collection.create({ name: 'Progress' })
+      Collection.create({ name: 'Line', computed_fields: {
+        available: { body: 'l => Part.firstWhere(.code == l.code)!.n' } } })""")
+    store.data("""
+      Progress.create({ id: 1 })
+      Set.sequence(1, 7).forEach(i => [Part, Line].forEach(.create({ id: i, code: i, n: 10 })))""")
+    cursor = store.data(f"({source}).paginate(2).after")
+    store.data("Part(3).update({ n: 100 })\nProgress(1).update({ pages: 1 })")
+    store.data("Progress(1).update({ rows: Set.paginate(c).data.length })", c=cursor)
+
+    text = f"Set.paginate(c).data.forEach(x => {target}.update({{ n: x.n + 1 }}))"
+    response = store.query(text, c=cursor)
+
+    assert response["status"] == 200 if is_current else response["data"]["code"] == "outdated_page"
+    assert store.data("[Part(3).n, Part(4).n]") == ([101, 11] if is_current else [100, 10])
+
+
+@pytest.mark.parametrize(
+    ("copy", "target", "value"),
+    [("o { n }", "Order(3)", "x.n"), ("[o.id, o.n]", "Order(x[0])", "x[1]")],
+)
+def test_value_that_a_cursor_carries_loses_no_update(shop, copy, target, value):
+    """The cursor of a query that has written contains the elements of a sorted set."""
+    first = f"Customer.create({{}})\nOrder.all().map(o => {copy}).order(_ => 1).paginate(2).after"
+    cursor = shop.data(first)
+    shop.data("Order(3).update({ n: 10 })")
+    text = f"Set.paginate(c).data.forEach(x => {target}.update({{ n: {value} + 1 }}))"
+    assert "outdated_page" == shop.error(text, c=cursor)
+
+
 def test_write_to_another_document_leaves_the_page_at_its_snapshot(shop):
     cursor = shop.data("Order.all().paginate(2).after")
     shop.data("Order.all().forEach(.update({ n: 10 }))")

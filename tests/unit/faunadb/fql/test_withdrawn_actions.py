@@ -1,0 +1,56 @@
+"""An action that a role does not grant cannot be performed in another way."""
+
+from itertools import product
+
+import pytest
+
+from support.fql.engine_store import EngineStore
+
+CLERK = "@role/clerk"
+DAYS = (None, 0, 1, 2)
+
+
+def store_with(privileges):
+    store = EngineStore(typechecked=False)
+    store.data("['Draft', 'Invoice'].forEach(name => Collection.create({ name: name }))")
+    store.data(f"Role.create({{ name: 'clerk', privileges: {privileges} }})")
+    return store
+
+
+def expiry(days):
+    return "null" if days is None else f"Time('2100-01-01T00:00:00Z').add({days}, 'days')"
+
+
+@pytest.mark.parametrize("resource", ["Draft", "Invoice"])
+def test_update_of_a_role_withdraws_the_actions_that_it_omits(resource):
+    store = store_with("{ resource: 'Draft', actions: { read: true, delete: true } }")
+    store.data(f"{resource}.create({{ id: 1 }})")
+
+    privileges = f"{{ resource: '{resource}', actions: {{ read: true }} }}"
+    store.data(f"Role.byName('clerk')!.update({{ privileges: {privileges} }})")
+
+    assert store.data(f"{resource}(1).exists()", CLERK) is True
+    assert store.error(f"{resource}(1).delete()", CLERK) == "permission_denied"
+
+
+def test_update_without_a_resource_changes_single_actions():
+    store = store_with("{ resource: 'Draft', actions: { read: true, delete: true } }")
+    store.data("Role.byName('clerk')!.update({ privileges: { actions: { delete: false } } })")
+
+    assert store.data("Role.byName('clerk')!.privileges.actions") == {"read": True, "delete": False}
+
+
+@pytest.mark.parametrize("write", ["update", "replace"])
+@pytest.mark.parametrize("delete", ["false", "'d => d.isOpen'", "true"])
+def test_shorter_life_needs_the_privilege_to_delete(write, delete):
+    actions = f"{{ read: true, write: true, delete: {delete} }}"
+    store = store_with(f"{{ resource: 'Draft', actions: {actions} }}")
+    for number, (before, after, is_open) in enumerate(product(DAYS, DAYS, ("true", "false"))):
+        store.data(f"Draft.create({{ id: {number}, isOpen: {is_open}, ttl: {expiry(before)} }})")
+
+        text = f"Draft({number}).{write}({{ isOpen: true, ttl: {expiry(after)} }}).id"
+        is_allowed = store.query(text, CLERK)["status"] == 200
+
+        is_shorter = after is not None and (before is None or after < before)
+        may_delete = "true" in (delete, is_open) and delete != "false"
+        assert is_allowed == (may_delete or not is_shorter), text
