@@ -13,6 +13,7 @@ would be enough to forge it.
 
 import math
 from collections.abc import Callable
+from functools import cached_property
 from http import HTTPStatus
 from typing import Any, Protocol
 
@@ -49,19 +50,22 @@ def refused(reason: str, hint: str = "") -> TokenRefused:
     return error
 
 
-class SigningKey(msgspec.Struct, frozen=True):
+class SigningKey(msgspec.Struct, frozen=True, dict=True):
     """A public key of the package `cryptography`, and the algorithms that it may verify."""
 
     public: Any
     algorithms: tuple[str, ...]
 
-    def refusal(self, text: str) -> TokenRefused | None:
-        """Verify the signature of a token, but none of its claims."""
+    @cached_property
+    def _by_algorithm(self) -> dict[str, jwt.Key]:
+        return {name: jwt.Key.load(self.public, name) for name in self.algorithms}
+
+    def refusal(self, text: str, algorithm: str) -> TokenRefused | None:
+        """Verify the signature of a token whose header names `algorithm`, but not its claims."""
+        if algorithm not in self.algorithms:
+            return refused("wrong_algorithm")
         try:
-            algorithm = jwt.get_unverified_header(text).get("alg")
-            if algorithm not in self.algorithms:
-                return refused("wrong_algorithm")
-            jwt.api_jws.decode(text, jwt.Key.load(self.public, algorithm))
+            jwt.api_jws.decode(text, self._by_algorithm[algorithm])
         except jwt.PyJWTError, ValueError, RecursionError:
             return refused("invalid_signature")
         return None
@@ -111,6 +115,7 @@ class KeyProvider(Protocol):
 
 
 class _Header(msgspec.Struct, frozen=True):
+    alg: str = ""
     kid: str | None = None
     crit: None = None  # tokens with critical extensions are rejected
 
@@ -128,6 +133,7 @@ class Token(msgspec.Struct, frozen=True):
     """A parsed but unverified JWT."""
 
     text: str
+    algorithm: str
     kid: str | None
     payload: bytes
 
@@ -138,7 +144,7 @@ def parse_token(text: str) -> Token | TokenRefused:
         head, payload, _ = map(decode_base64url, text.split("."))
         header = msgspec.json.decode(head, type=_Header)
         if parse_jwt_claims(payload) is not None:
-            return Token(text, header.kid, payload)
+            return Token(text, header.alg, header.kid, payload)
         if msgspec.json.decode(payload, type=_Audience).aud is None:
             return refused("missing_audience", _NO_AUDIENCE)
     except ValueError, msgspec.MsgspecError, RecursionError:
@@ -190,6 +196,6 @@ class JwtAuthenticator:
             else:
                 claim = jwt_secret_claim(token.payload, uri, provider.databases[-1])
                 signed = SignedJwt(Caller("", claim=claim), uri, token.kid, key, provider.databases)
-                done(key.refusal(token.text) or signed)
+                done(key.refusal(token.text, token.algorithm) or signed)
 
         self._keys.find(uri, token.kid, on_key, provider.databases)

@@ -258,9 +258,22 @@ def test_key_decides_the_algorithm() -> None:
         fields = jwt.get_algorithm_by_name(name).to_jwk(signer, as_dict=True)
         for declared in (name, None):
             keys = parse_keys(json.dumps({"keys": [{**fields, "alg": declared}]}).encode())
-            accepted = [alg for _, key in keys for alg in tokens if not key.refusal(tokens[alg])]
+            accepted = [
+                alg for _, key in keys for alg in tokens if not key.refusal(tokens[alg], alg)
+            ]
             expected = [name] if declared else [alg for alg in signers if signers[alg] is signer]
             assert ([] if name == "HS256" else expected) == accepted
+
+
+def test_verification_loads_no_key_and_leaves_it_equal(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = jwt.encode({}, jwt.Key.load(private_key("k1"), "RS256"))
+    body = json.dumps({"keys": [jwk("k1")]}).encode()
+    ((_, key),) = parse_keys(body)
+    assert key.refusal(text, "RS256") is None
+    monkeypatch.delattr(jwt.Key, "load")
+
+    assert key.refusal(text, "RS256") is None
+    assert jwks.KeySet(parse_keys(body), 0, 0).lists("k1", key)
 
 
 @pytest.mark.parametrize("kid", [None, "k1"])
