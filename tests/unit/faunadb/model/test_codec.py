@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.errors import Malformed
+from faunadb.errors import DecoderOverflow, Malformed
 from faunadb.model.codec import (
     FORMAT_VERSION,
     AuditedTransaction,
@@ -26,7 +26,13 @@ from faunadb.model.codec import (
     encode_payload,
     written_pairs_count,
 )
-from faunadb.model.value_codec import decode_value, encode_value
+from faunadb.model.value_codec import (
+    block_decoder,
+    decode_value,
+    encode_value,
+    fields_decoder,
+    without_field,
+)
 from faunadb.model.values import (
     Fields,
     TransactionTime,
@@ -161,3 +167,19 @@ def test_writes_of_every_payload_are_counted_without_decoding(count: int) -> Non
 @given(st.sampled_from([b"", b"\x94\x01", b"\x92\x0a", b"\x94\x0d"]), st.binary(max_size=12))
 def test_counting_the_writes_of_an_invalid_payload_raises_nothing(head: bytes, rest: bytes) -> None:
     assert written_pairs_count(bytes([FORMAT_VERSION]) + head + rest) >= 0
+
+
+@pytest.mark.parametrize(
+    "decode",
+    [
+        decode_value,
+        fields_decoder(["a"]),
+        lambda data: without_field(data, "a"),
+        lambda data: block_decoder(["a"])([data]),
+    ],
+)
+def test_nesting_that_exhausts_the_stack_is_a_decoder_overflow(decode) -> None:
+    field, array_of_one = b"\x81\xa1a", b"\x91"
+
+    with pytest.raises(DecoderOverflow):
+        decode(field + array_of_one * 4_000_000 + encode_value(None))
