@@ -212,12 +212,13 @@ def source_path(path: Sequence[str | int], steps: Sequence[Step]) -> tuple[str |
             current = (*step.source, *current[len(step.target) :])
             continue
         in_wildcard = isinstance(step, MoveWildcard) and current[0] not in step.keep
-        if in_wildcard or any(_overlaps(current, step_path) for step_path in _affected_paths(step)):
+        if in_wildcard or any(_overlaps(current, step_path) for step_path in affected_paths(step)):
             return None
     return current
 
 
-def _affected_paths(step: Step) -> tuple[FieldPath, ...]:
+def affected_paths(step: Step) -> tuple[FieldPath, ...]:
+    """Return the paths that a step names."""
     match step:
         case Add(path=path) | Drop(path=path):
             return (path,)

@@ -5,6 +5,7 @@ null there. The check sees only the code. It therefore also refuses a token that
 such a field, because it computes a name or does not show whose field it reads.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -14,7 +15,7 @@ from faunadb.fql.runtime.documents import SPECIAL_FIELDS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.field_reads import FieldRead, field_reads
 from faunadb.fql.syntax.parser import parse_closure
-from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split
+from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, affected_paths
 from faunadb.model.schema import CollectionDefinition
 from faunadb.model.value_codec import encode_value
 
@@ -92,6 +93,18 @@ def check_migrations(rt: Runtime, issued_us: int, code: TokenCode, watched: list
                         )
 
 
+def check_sort_fields(rt: Runtime, issued_us: int, code: TokenCode) -> None:
+    """Raise `OutdatedCursor` if a later migration changed the values that `code` sorts by."""
+    check_migrations(rt, issued_us, code, [])
+    names = _names(rt, code)
+    for coll in rt.schema.collections.values():
+        is_own = coll.id in code.collections
+        steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
+        for path in (path for step in steps for path in affected_paths(step)):
+            if names.has_computed or any(names.includes(name, is_own=is_own) for name in path):
+                raise _taken("may be sorted by", coll, path, "filled")
+
+
 def _taken(use: str, coll: CollectionDefinition, path: _Path, verb: str) -> OutdatedCursor:
     name = "".join(f".{part}" for part in path)
     return OutdatedCursor(
@@ -100,12 +113,50 @@ def _taken(use: str, coll: CollectionDefinition, path: _Path, verb: str) -> Outd
 
 
 def computed_fields_in(rt: Runtime, tree: Any) -> list[tuple[int, str]]:
-    """Return the collection and the name of each computed field whose name occurs in a set."""
+    """Return the collection and the name of each computed field that an encoded set may name."""
     if not (computed := rt.schema.computed_fields):
         return []
     encoded = encode_value(tree)
     rt.charge(len(computed) * (64 + len(encoded)) >> 10)
+    if computes_name(tree):
+        return computed
     return [(coll, name) for coll, name in computed if name.encode() in encoded]
+
+
+def encoded_parts(tree: list[Any]) -> Iterator[list[Any]]:
+    """Yield an encoded value and every value in it, except the plain ones such as strings."""
+    pending = [tree]
+    while pending:
+        yield (part := pending.pop())
+        pending += (item for item in items_of(part) if type(item) is list)
+
+
+def items_of(part: list[Any]) -> list[Any]:
+    """Return the values directly in an encoded value, without its tag and its settings."""
+    match part:
+        case ["f", _, _, list(items), _] | ["[", *items]:
+            return items
+        case ["{", dict(fields)]:
+            return list(fields.values())
+        case ["r", *_]:  # The values of a bound have no tags.
+            return []
+    return [item for item in part if type(item) is list]
+
+
+def computes_name(tree: list[Any]) -> bool:
+    """Return whether a lambda in an encoded value may read a field whose name is not in it."""
+    for part in encoded_parts(tree):
+        match part:
+            case ["f", str(text), list(captures), list(values), _]:
+                captured = dict(zip(captures, values, strict=True))
+                holders = {read.name_holder for read in _reads_in(text) if read.name is None}
+                if not all(each in captured and _is_literal(captured[each]) for each in holders):
+                    return True
+    return False
+
+
+def _is_literal(value: Any) -> bool:
+    return type(value) is not list or all(part[0] in ("[", "{") for part in encoded_parts(value))
 
 
 def check_computed_fields(

@@ -37,7 +37,7 @@ from faunadb.fql.executor.cursor_fields import (
     check_migrations,
     computed_fields_in,
 )
-from faunadb.fql.executor.cursor_order import order_digest
+from faunadb.fql.executor.cursor_order import check_order_fields, order_digest
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
 from faunadb.fql.executor.search import SearchSet
@@ -237,10 +237,12 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     watched = [tuple(path) for path in position] if kind == "events" else []
     if issued_us < rt.schema.last_migration_us:
         check_migrations(rt, issued_us, decoder.code, watched)
+        if kind == "page":
+            check_order_fields(rt, issued_us, decoder.code, tree)
     for computed in flags[1:2]:
         check_computed_fields(rt, decoder.code, computed, watched)
     if flags[2:] and flags[2] != order_digest(rt, tree):
-        raise OutdatedCursor("A function or a computed field that orders it has changed.")
+        raise OutdatedCursor("A function, a computed field or an index that orders it has changed.")
     return DecodedCursor(source, position, size, snapshot, issued_us, authors.context, privileges)
 
 

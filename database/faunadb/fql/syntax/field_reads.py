@@ -16,6 +16,7 @@ class FieldRead(NamedTuple):
     is_of_argument: bool = False
     variable: str | None = None  # from which it is read
     name_variable: str | None = None
+    name_holder: str | None = None  # which is the name, or has it at a fixed path
 
 
 def field_reads(function: nodes.Lambda | nodes.ShortLambda) -> frozenset[FieldRead]:
@@ -26,6 +27,11 @@ def field_reads(function: nodes.Lambda | nodes.ShortLambda) -> frozenset[FieldRe
 
     def variable_of(node: nodes.Node) -> str | None:
         return node.name if isinstance(node, nodes.Variable) and node.name not in rebound else None
+
+    def holder_of(node: nodes.Node) -> str | None:
+        if isinstance(node, nodes.Chain) and all(map(_is_fixed, node.links)):
+            return variable_of(node.base)
+        return variable_of(node)
 
     reads = set[FieldRead]()
     for node, is_this in _walk(function, arguments):
@@ -38,12 +44,19 @@ def field_reads(function: nodes.Lambda | nodes.ShortLambda) -> frozenset[FieldRe
                 case nodes.Field(name) | nodes.Index((nodes.Literal(str(name)),)):
                     reads.add(FieldRead(name, is_argument, variable))
                 case nodes.Index((index,)) if not isinstance(index, nodes.Literal):
-                    reads.add(FieldRead(None, is_argument, variable, variable_of(index)))
+                    origin = variable_of(index), holder_of(index)
+                    reads.add(FieldRead(None, is_argument, variable, *origin))
                 case nodes.Method(name) if name in _PATH_METHODS:
                     reads.add(FieldRead(None))
             if not isinstance(link, nodes.Bang):
                 variable, is_argument = None, False
     return frozenset(reads)
+
+
+def _is_fixed(link: nodes.Link) -> bool:
+    if isinstance(link, nodes.Index):
+        return all(isinstance(each, nodes.Literal) for each in link.arguments)
+    return isinstance(link, nodes.Field | nodes.Bang)
 
 
 def _bound_by(node: nodes.Node) -> set[str]:

@@ -86,7 +86,7 @@ def _named_indexes(
     rt: Runtime, texts: list[str]
 ) -> Iterator[tuple[CollectionDefinition, IndexDefinition]]:
     """Yield the indexes that `texts` name, also through functions and computed fields."""
-    words = reached_words(rt, texts)
+    words = reached_words(rt, texts, rt.schema.bodies)
     for coll in rt.schema.collections.values():
         if coll.name in words or coll.alias in words:
             yield from ((coll, index) for index in coll.indexes if index.name in words)

@@ -157,6 +157,8 @@ SCORED_SETS = [
     ("let key = 'score'; Post.all().order(p => p[key]).map(.votes)", True),
     ("let by = { keys: ['score'] }; Post.all().order(p => p[by.keys[0]]).map(.votes)", True),
     ("Post.all().map(.score).distinct()", True),
+    ("Post.all().map(.score).where(n => n != 0).order().map(n => n / 10)", True),
+    ("Post.where(.score != 0).order(.votes).map(.votes)", False),
     ("Post.all().concat(Post.all().order(.score)).map(.votes)", True),
     ("[1, 2].toSet().flatMap(_ => Post.all().order(.score)).map(.votes)", True),
     ("Post.all().order(.votes).map(p => p.score * 0 + p.votes)", False),
@@ -185,6 +187,62 @@ def test_cursor_continues_its_order_or_fails_after_a_change_of_code(
     else:
         found = first["data"] + store.data(rest, after=first["after"])
         assert [n % 100 for n in whole] == [n % 100 for n in found]
+
+
+WEIGHED = """compute score = (p => weigh(p.votes)) }
+  function weigh(n) { n * %d }
+  function pick(p, a, b) { p[a + b]"""
+RANKED = "votes: Int; rank: Int; compute twice = (p => (p.rank ?? 0) * 2)"
+UNRANKED = RANKED.replace("rank: Int", "old: Int")
+INDEXED = "index ranked { values [%s] }"
+# The members of `Post` before and after a change, and a set whose order it changes
+REORDERINGS = [
+    *(
+        (WEIGHED % 1, WEIGHED % -1, f"Post.all().order(p => {key})")
+        for key in (
+            "p['sc' + 'ore']",
+            "pick(p, 'sc', 'ore')",
+            "Function('we' + 'igh')(p.votes)",
+        )
+    ),
+    ("", "compute old = (p => 0 - p.votes)", "Post.all().order(.old)"),
+    *(
+        (UNRANKED, f"{RANKED}; migrations {{ {steps} }}", f"Post.all().order(desc({key}))")
+        for steps in ("move .old -> .rank", "drop .old; add .rank; backfill .rank = 1")
+        for key in (".rank", ".twice")
+    ),
+    (INDEXED % ".old", INDEXED % "desc(.old)", "[1].toSet().flatMap(_ => Post.ranked())"),
+]
+
+
+@pytest.mark.parametrize(("before", "after", "text"), REORDERINGS)
+def test_cursor_fails_only_after_the_change_that_reorders_it(
+    before: str, after: str, text: str
+) -> None:
+    def push_members(members: str, others: str = "") -> None:
+        files = (("main.fsl", f"collection Post {{ {members} }}\n{others}"),)
+        assert 200 == store.schema(SchemaRequest("update", files))["status"]
+
+    store = EngineStore(typechecked=False)
+    push_members(before)
+    store.data("Set.sequence(1, 9).forEach(n => Post.create({ votes: n, old: n }))")
+    cursor = store.data(f"{text}.map(.votes).paginate(4)")["after"]
+    push_members(before, "collection Other {}")
+    assert [5, 6, 7, 8] == store.data("Set.paginate(after).data", after=cursor)
+
+    push_members(after)
+
+    assert "invalid_cursor" == store.error("Set.paginate(after)", after=cursor)
+
+
+def test_renamed_computed_field_invalidates_a_token_that_computes_its_name() -> None:
+    store = tickets("compute big = (.status != 'x')")
+    text = "Ticket.where(t => t['b' + 'ig'] == true)"
+    cursor = store.data(f"{text}.paginate(1)")["after"]
+
+    push(store, f"{KEPT}; {INDEX}; compute large = (.status != 'x')")
+
+    assert "invalid_cursor" == store.error("Set.paginate(after)", after=cursor)
 
 
 def test_renamed_computed_field_invalidates_a_source_that_watches_it() -> None:
