@@ -21,9 +21,9 @@ from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
-from faunadb.fql.schema_api.field_readers import FieldReaders
+from faunadb.fql.schema_api.field_readers import FieldReaders, indexes_of
 from faunadb.fql.schema_warnings.duplicates import Duplicates
-from faunadb.model.migration_steps import FieldPath, Move
+from faunadb.model.migration_steps import Move
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 
 
@@ -86,21 +86,31 @@ def _describe(
     live = rt.schema.names[name]
     assert isinstance(live, CollectionDefinition)
     yield from _describe_migrations(live, before, after)
-    for path in _renamed_fields(live, before, after):
-        if labels := readers.of(after, path):
-            field = f"field `{path_text(path)}` from collection `{name}`"
-            yield f"take {field}, which {' and '.join(labels)} may still read as null"
+    yield from _describe_renames(live, before, after, readers)
     if shortens_history(before, after):
         yield f"shorten the history of collection `{name}`"
     if shortens_ttl(before, after):
         yield f"make documents of collection `{name}` expire sooner"
 
 
-def _renamed_fields(live: CollectionDefinition, before: Fields, after: Fields) -> list[FieldPath]:
-    """Return the fields that can disappear without a loss of data."""
+def _describe_renames(
+    live: CollectionDefinition, before: Fields, after: Fields, readers: FieldReaders
+) -> Iterator[str]:
+    """Describe the fields that lose their values without a loss of data, and are still read."""
     statements = unapplied(parse_statements(after), parse_statements(before))
-    sources = [each.paths[0] for each in statements if each.kind in ("move", "split")]
-    return [*dict.fromkeys(sources), *((name,) for name in sorted(live.computed_field_names))]
+    moves = [each.paths for each in statements if each.kind in ("move", "split")]
+    targets = {target for _, *targets in moves for target in targets}
+    refilled = {target for source, *targets in moves for target in targets if target != source}
+    computed = [(name,) for name in sorted(live.computed_field_names)]
+    still_computed = {(name,) for name in after.get("computed_fields") or ()}
+    for path in dict.fromkeys([*(paths[0] for paths in moves), *computed]):
+        if path in still_computed:
+            continue
+        labels = readers.of(after, path) + ([] if path in targets else indexes_of(after, path))
+        if labels:
+            field = f"field `{path_text(path)}` from collection `{live.name}`"
+            result = "with other values" if path in refilled else "as null"
+            yield f"take {field}, which {' and '.join(labels)} may still read {result}"
 
 
 def _describe_migrations(

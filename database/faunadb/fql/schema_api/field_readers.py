@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from faunadb.fql.fsl.files import KINDS, Change, Definitions, live_definitions
-from faunadb.fql.fsl.to_definition import Fields
+from faunadb.fql.fsl.to_definition import Fields, split_path
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, as_object_list
 from faunadb.fql.runtime.reached_code import reached_words
 from faunadb.fql.runtime.state import Runtime
@@ -40,19 +40,22 @@ class FieldReaders:
     def of(self, collection: Fields, path: FieldPath) -> list[str]:
         """Describe the definitions that may read `path` of a collection after the changes.
 
-        A name that is declared elsewhere counts only if it is read from this collection, or from
-        an unknown value in code that decides about access.
+        A name that is declared anywhere counts only if it is read from this collection, or from
+        an unknown value in code that decides about access. A computed name can be any name.
         """
-        if _declares(collection, path):
-            return []
         name = str(path[-1])
-        own = {collection["name"], collection.get("alias")} - {None} if len(path) == 1 else set()
+        own = {collection["name"], collection.get("alias")} - {None}
         labels = {
             each.label
             for each in self._readers.get(name, ())
             if name not in self._declared
-            or each.collection in own
+            or (each.collection in own and len(path) == 1)
             or (each.decides_access and each.collection is None)
+        }
+        labels |= {
+            each.label
+            for each in self._readers.get(None, ())
+            if each.collection in {*own, None} or each.decides_access
         }
         return sorted(labels)
 
@@ -68,41 +71,69 @@ class FieldReaders:
     @cached_property
     def _readers(self) -> dict[str | None, set[_Reader]]:
         readers: dict[str | None, set[_Reader]] = {}
-        rules = [fields for (coll, _), fields in self._definitions.items() if coll in _RULES]
-        called = reached_words(self._rt, [text for rule in rules for text, _ in _lambdas(rule)])
+        called = self._called_by_rules()
+        collections = {
+            name
+            for (coll, _), fields in self._definitions.items()
+            if coll == SystemCollection.COLLECTION
+            for name in (fields["name"], fields.get("alias"))
+        }
         for (coll, name), fields in self._definitions.items():
-            is_called = "body" in fields and not called.isdisjoint((name, fields.get("alias")))
             kind = KINDS[SystemCollection(coll)]
             is_hidden = coll in ADMIN_ONLY_COLLECTIONS and self._rt.caller.role != "admin"
             label = "an access rule" if is_hidden else f"{kind} `{name}`"
             for text, argument in _lambdas(fields):
                 with suppress(InvalidQuery):  # The push reports it.
                     for read in field_reads(parse_lambda(text)):
-                        source = argument if read.is_of_argument else None
-                        reader = _Reader(label, source, is_called or coll in _RULES)
+                        is_known = read.is_of_argument and argument in collections
+                        source = argument if is_known else None
+                        reader = _Reader(label, source, text in called or coll in _RULES)
                         readers.setdefault(read.name, set()).add(reader)
                 self._rt.charge(len(text))
         return readers
 
+    def _called_by_rules(self) -> set[str]:
+        """Return the bodies of the functions and computed fields that access rules may reach."""
+        bodies: dict[str, list[str]] = {}
+        for fields in self._definitions.values():
+            for name, body in _named_bodies(fields):
+                bodies.setdefault(name, []).append(body)
+        rules = [fields for (coll, _), fields in self._definitions.items() if coll in _RULES]
+        texts = [text for rule in rules for text, _ in _lambdas(rule)]
+        words = reached_words(self._rt, texts, bodies)
+        return {body for word in words for body in bodies.get(word, ())}
 
-def _declares(collection: Fields, path: FieldPath) -> bool:
-    words = _type_words(collection).get(str(path[0]))
-    return words is not None and words.issuperset(path[1:])
+
+def indexes_of(collection: Fields, path: FieldPath) -> list[str]:
+    """Describe the indexes and unique constraints of a collection that hold `path` or a part."""
+    lists = [
+        (f"index `{name}`", index.get(part))
+        for name, index in (collection.get("indexes") or {}).items()
+        for part in ("terms", "values", "text", "aggregates")
+    ]
+    constraints = as_object_list(collection.get("constraints"))
+    lists += [("a unique constraint", each.get("unique")) for each in constraints]
+    labels = set()
+    for label, entries in lists:
+        texts = [each.get("field") if isinstance(each, dict) else each for each in entries or ()]
+        if any(split_path(text)[: len(path)] == path for text in texts if text):
+            labels.add(label)
+    return sorted(labels)
+
+
+def _named_bodies(definition: Fields) -> Iterator[tuple[str, str]]:
+    if "body" in definition:
+        names = definition["name"], definition.get("alias")
+        yield from ((name, definition["body"]) for name in names if name)
+    for name, field in (definition.get("computed_fields") or {}).items():
+        yield name, field["body"]
 
 
 def _declared_names(definition: Fields) -> set[str]:
     """Return the names of a collection's fields, and the words in their types."""
-    fields = _type_words(definition)
-    return set(fields).union(*fields.values())
-
-
-def _type_words(definition: Fields) -> dict[str, set[str]]:
-    """Return the words in the type of each defined or computed field."""
     fields = (definition.get("fields") or {}) | (definition.get("computed_fields") or {})
-    return {
-        name: set(re.findall(r"\w+", field.get("signature") or ""))
-        for name, field in fields.items()
-    }
+    types = " ".join(field.get("signature") or "" for field in fields.values())
+    return {*fields, *re.findall(r"\w+", types)}
 
 
 def _lambdas(definition: Fields) -> list[tuple[str, str | None]]:

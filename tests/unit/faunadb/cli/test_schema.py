@@ -194,6 +194,72 @@ def test_rename_needs_consent_if_a_new_function_reads_the_old_name(server: Serve
     assert "which function `open` may still read as null" in output
 
 
+ELSEWHERE = "collection B { blocked: Int? }\n"
+BLOCKED = ROLE % "n.blocked != true"
+CALLER = "function f(n) { n }\nrole m { privileges f { call { predicate (.blocked != true) } } }"
+NESTED = """collection C { compute open = (c => c.note.blocked != true) }
+role m { privileges C { read { predicate (.open) } } }"""
+
+
+@pytest.mark.parametrize(("before", "after"), RENAMES[::2])
+@pytest.mark.parametrize(
+    ("members", "others", "reader"),
+    [
+        ("", ROLE % "n['b' + 'locked'] != true", "role `member`"),
+        ("", ELSEWHERE + "function get(n, name) { n[name] }", "function `get`"),
+        ("", "collection B { compute c = (b => b[b.name]) }", None),
+        ("", ELSEWHERE + CALLER, "role `m`"),
+        ("", ELSEWHERE + NESTED, "collection `C`"),
+        ("", f"{ELSEWHERE}{OPEN}\n" + ROLE % "Function('op' + 'en')(n)", "function `open`"),
+        ("index by { terms [.blocked] }", "", "index `by`"),
+        ("index by { values [.text, desc(.blocked)] }", "", "index `by`"),
+        ("unique [.blocked]", "", "a unique constraint"),
+        ("index by { terms [.other.blocked] }", "", None),
+    ],
+)
+def test_rename_needs_consent_for_an_indirect_reader(
+    server: Server, *, before: str, after: str, members: str, others: str, reader: str | None
+) -> None:
+    server.store = EngineStore(typechecked=False)
+    text = f"collection Note {{ text: String; *: Any; %s\n{members} }}\n{others}"
+    server.push(text % before)
+
+    output = server.push(text % after, status=1 if reader else 0)
+
+    assert reader is None or f"which {reader} may still read as null" in output
+
+
+def test_rename_needs_consent_if_a_role_reaches_it_through_new_functions(server: Server) -> None:
+    before, after = RENAMES[0]
+    server.push(f"collection Note {{ {before} }}\n{ELSEWHERE}{BLOCKED}")
+    others = f"{ELSEWHERE}{OPEN}\nfunction outer(n) {{ open(n) }}\n{ROLE % 'outer(n)'}"
+
+    output = server.push(f"collection Note {{ {after} }}\n{others}", status=1)
+
+    assert "which function `open` may still read as null" in output
+
+
+@pytest.mark.parametrize(
+    ("fields", "steps", "result"),
+    [
+        ("blocked: Any; c: Any", "move .blocked -> .c; add .blocked", "as null"),
+        ("blocked: Boolean?; c: Any", "split .blocked -> .blocked, .c", "as null"),
+        ("blocked: Any; c: Any", "move .blocked -> .c; move .b -> .blocked", "with other values"),
+        ("c: Any; compute blocked = (.c)", "move .blocked -> .c", None),
+    ],
+)
+def test_rename_needs_consent_although_the_field_stays_defined(
+    server: Server, *, fields: str, steps: str, result: str | None
+) -> None:
+    server.push(f"collection Note {{ blocked: Any; b: Any }}\n{BLOCKED}")
+    kept = "" if ".b " in steps else "b: Any;"
+    moved = f"collection Note {{ {kept} {fields}; migrations {{ {steps} }} }}\n{BLOCKED}"
+
+    output = server.push(moved, status=1 if result else 0)
+
+    assert result is None or f"which role `member` may still read {result}" in output
+
+
 SWAP = "move .a -> .t; move .b -> .a; move .t -> .b"
 
 
