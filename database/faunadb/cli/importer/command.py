@@ -104,8 +104,8 @@ import_options = option_group(
     click.option(
         "--allow-access",
         is_flag=True,
-        help="Create roles and access providers even if they apply to data, identities or keys "
-        "that the database already has.",
+        help="Create roles, access providers and credentials even if they apply to data, "
+        "identities or keys that the database already has.",
     ),
     click.option(
         "--dry-run", is_flag=True, help="Check the schema and every record, but write nothing."

@@ -8,12 +8,14 @@ batches, which is how the server recognizes those that it has already applied.
 
 import posixpath
 import re
+from array import array
 from bisect import bisect_left
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 from threading import Lock
 
@@ -56,10 +58,12 @@ from faunadb.fql.importing.messages import (
     SchemaImport,
     SchemaResult,
 )
+from faunadb.fql.importing.migrated import dropped_fields
 from faunadb.fql.importing.records import RecordDecoder, exported_id
 from faunadb.fql.importing.schema import access_rules
 from faunadb.fql.wire.exports import DatabaseDefinition
 from faunadb.model.schema import SystemCollection
+from faunadb.model.times import parse_time
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
@@ -265,6 +269,7 @@ class _Loader:
         self._schema_lock = Lock()
         # By collection, and only if the source has credentials.
         self._rejected_ids = defaultdict[str, set[int]](set)
+        self._existing_ids: defaultdict[str, array[int]] = defaultdict(lambda: array("q"))
         self._later_schemas: deque[SchemaResult] = deque()
         try:
             self._schema = self._import_schema(source.schema)
@@ -277,6 +282,11 @@ class _Loader:
             ) from None
         self._record(self._schema)
         report.add_access_rules(self._schema.access_rules)
+        self._dropped = {  # Only the export's own schema shows the migrations of its documents.
+            name: dropped_fields(fields)
+            for (coll, name), fields in parse_files(source.schema).definitions.items()
+            if coll == SystemCollection.COLLECTION and not options.schema
+        }
         options.choices.check_references(self._schema.collections)
         known_types = self._stored_types()
         self._readings = {  # by the key of a plain file
@@ -301,7 +311,11 @@ class _Loader:
         names = tuple(sorted(self._collections))
         exported = frozenset(data.collection for data in self._source.data if not data.digest)
         options = self._options
-        request = SchemaImport(files, names, options.dry_run, exported, options.allow_access)
+        time = None if options.schema else parse_time(self._source.snapshot_ts)
+        exported_us = None if time is None else time.micros
+        request = SchemaImport(
+            files, names, options.dry_run, exported, options.allow_access, exported_us
+        )
         return self._target.import_schema(request)
 
     def _record(self, schema: SchemaResult) -> None:
@@ -344,12 +358,16 @@ class _Loader:
 
     def _finish(self, batch: _Batch, future: Future[_Outcomes], progress: ProgressLine) -> None:
         rejected = list(batch.unusable)
+        existing: list[int] = []
         for lines, result in future.result():
             self._report.add(batch.data, lines, result)
             rejected += [lines[position] for position in result.rejects]
+            existing += result.existing_ids
         if CREDENTIALS in self._source.collections - {batch.data.collection}:
             ids = (exported_id(line.text) for line in rejected)
             self._rejected_ids[batch.data.collection] |= {each for each in ids if each is not None}
+            if existing and not self._options.allow_access:
+                self._existing_ids[batch.data.collection].extend(existing)
         for line in batch.unusable:
             self._report.reject(batch.data, line, line.problem)
         while self._later_schemas:
@@ -404,6 +422,7 @@ class _Loader:
             time_format=choices.time_format,
             notation=Notation(choices.decimal, choices.date_order),
             notations=reading.notations,
+            dropped=self._dropped.get(data.collection, frozenset()),
         )
 
     def _send(self, batch: _Batch) -> _Outcomes:
@@ -416,8 +435,7 @@ class _Loader:
             if batch.accepted:
                 header = msgspec.structs.replace(header, accepted=_ids_among(batch.accepted, lines))
             if data.collection == CREDENTIALS:
-                rejected = self._rejected_in(lines)
-                header = msgspec.structs.replace(header, rejected_documents=rejected)
+                header = self._with_owners(header, lines)
             result = self._evaluate(header, [line.text for line in lines])
             if result.missing_collections:
                 self._create_collections(result.missing_collections)
@@ -426,12 +444,19 @@ class _Loader:
                 sent += result.consumed
         return outcomes
 
-    def _rejected_in(self, lines: Sequence[Line]) -> dict[str, frozenset[int]]:
-        """Return the rejected IDs that occur in `lines`. All of them may not fit in a request."""
-        if not any(self._rejected_ids.values()):
-            return {}
+    def _with_owners(self, header: BatchImport, lines: Sequence[Line]) -> BatchImport:
+        """Add the rejected and existing IDs in `lines`. All of them may not fit in a request."""
         numbers = frozenset(int(text) for line in lines for text in _NUMBERS.findall(line.text))
-        return {name: found for name, ids in self._rejected_ids.items() if (found := numbers & ids)}
+        rejected = {name: numbers & ids for name, ids in self._rejected_ids.items() if ids}
+        existing = {name: _among(ids, numbers) for name, ids in self._sorted_existing_ids.items()}
+        return msgspec.structs.replace(
+            header, rejected_documents=rejected, existing_documents=existing
+        )
+
+    @cached_property
+    def _sorted_existing_ids(self) -> dict[str, Sequence[int]]:
+        """Valid once all documents have been sent."""
+        return {name: array("q", sorted(ids)) for name, ids in self._existing_ids.items()}
 
     def _evaluate(self, header: BatchImport, lines: list[bytes]) -> BatchResult:
         if self._options.dry_run:
@@ -462,7 +487,12 @@ class _Loader:
 
 
 def _ids_among(ascending: Sequence[int], lines: Sequence[Line]) -> frozenset[int]:
-    ids = (each for line in lines if (each := exported_id(line.text)) is not None)
+    return _among(
+        ascending, (each for line in lines if (each := exported_id(line.text)) is not None)
+    )
+
+
+def _among(ascending: Sequence[int], ids: Iterable[int]) -> frozenset[int]:
     last = len(ascending) - 1
     return frozenset(
         each for each in ids if ascending[bisect_left(ascending, each, hi=last)] == each

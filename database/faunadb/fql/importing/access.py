@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from faunadb.fql.fsl.files import DefinitionKey, Definitions
 from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.state import Runtime
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 
@@ -16,13 +17,14 @@ def granting_access(rt: Runtime, live: Definitions, wanted: Definitions) -> Iter
     not only for its members and holders, but also for its privileges.
     """
     new = sorted(wanted.keys() - live.keys())
-    roles = [key for key in new if key[0] == SystemCollection.ROLE]
-    assigned = set(_assigned_roles(rt, live)) if roles else set()
-    for key in roles:
-        entries = as_object_list(wanted[key]["membership"])
-        entries += as_object_list(wanted[key]["privileges"])
-        if key[1] in assigned or any(_is_in_use(rt, each["resource"]) for each in entries):
-            yield key
+    if roles := [key for key in new if key[0] == SystemCollection.ROLE]:
+        assigned = set(_assigned_roles(rt, live))
+        in_use = _resources_in_use(rt, wanted)
+        for key in roles:
+            entries = as_object_list(wanted[key]["membership"])
+            entries += as_object_list(wanted[key]["privileges"])
+            if key[1] in assigned or any(each["resource"] in in_use for each in entries):
+                yield key
     if live:  # The issuer's JWTs for this database may still be valid.
         yield from (key for key in new if key[0] == SystemCollection.ACCESS_PROVIDER)
 
@@ -40,9 +42,17 @@ def _assigned_roles(rt: Runtime, live: Definitions) -> Iterator[object]:
             yield entry.get("role") if isinstance(entry, dict) else entry
 
 
-def _is_in_use(rt: Runtime, name: str) -> bool:
-    """Return whether `name` is an existing function, or a collection that has had documents."""
-    found = rt.schema.names.get(name)
-    if isinstance(found, CollectionDefinition):
-        return not rt.view.is_empty(found.id)
-    return found is not None
+def _resources_in_use(rt: Runtime, wanted: Definitions) -> set[str]:
+    """Return the names of the existing functions, and of the resources that lead to documents.
+
+    If a collection has had documents, a new function or a system collection may lead to them too.
+    """
+    names = rt.schema.names
+    collections = {name: it for name, it in names.items() if isinstance(it, CollectionDefinition)}
+    found = {name for name, coll in collections.items() if not rt.view.is_empty(coll.id)}
+    if found:
+        found.update(SYSTEM_BY_NAME)
+        for (coll, name), fields in wanted.items():
+            if coll == SystemCollection.FUNCTION:
+                found |= {name, fields.get("alias") or name}
+    return found | (names.keys() - collections.keys())

@@ -60,6 +60,10 @@ from faunadb.text import MESSAGE
 WRITTEN_BYTES_MAX = 2 * 1024 * 1024  # A batch ends with the record that exceeds this.
 MISSING_COLLECTIONS_MAX = 100  # per response
 REASON_CHARACTERS_MAX = 400
+_REVOKED = (
+    "Its document already exists without a credential, which may have been deleted to revoke "
+    "access. To create the credential, pass --allow-access."
+)
 
 
 class ImportView(View, Protocol):
@@ -196,12 +200,19 @@ class _BatchWriter:
         self._definition = definition
         self._result = result
         self._accepted_before = batch.accepted
+        self._dropped = batch.dropped
         self._is_credential = definition is schema.CREDENTIALS
         # Asked after a write, this would make the view keep its writes sorted.
         self._may_have_secrets = not self._is_credential and has_secrets(rt)
         _, self._default_ttl = writes.split_ttl(rt, definition, {}, raw=True)
         self._staged_constraints = _staged_constraints(definition)
         shapes = collection_shapes(rt.schema.collections.values())
+        self._existing_documents = {
+            Ref(shapes[name].id, each)
+            for name, ids in batch.existing_documents.items()
+            if name in shapes
+            for each in ids
+        }
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
@@ -290,6 +301,7 @@ class _BatchWriter:
                 result.existing += 1
                 self.accepted[record.id] = existing.ttl
                 if record.is_exported:
+                    result.existing_ids.append(record.id)
                     self._find_duplicates(existing)
                 return
         if self._has_expired(record):
@@ -330,9 +342,9 @@ class _BatchWriter:
 
     def _put_exported(self, doc_id: int, record: Record) -> Time | None:
         definition = self._definition
-        if definition.migrations and record.ts_us is not None:
+        if definition.migrations:
             is_wrong = any(kind is NoteKind.WRONG_TYPE for kind, _ in self.decoder.values.notes)
-            if lacks_migration(definition, record.fields, record.ts_us, has_wrong_type=is_wrong):
+            if lacks_migration(definition, record, self._dropped, has_wrong_type=is_wrong):
                 raise InvalidRecord(f"it precedes a migration of the collection. {MIGRATE_EXPORT}")
         document = Document(definition.id, doc_id, None, record.fields, record.ttl, record.ts_us)
         try:
@@ -347,6 +359,8 @@ class _BatchWriter:
             for paths, _ in error.constraint_failures:
                 terms = ", ".join(f".{path_text(path)}" for path in paths)
                 self.decoder.values.notes.append((NoteKind.DUPLICATE, f"[{terms}]"))
+        if self._is_credential and record.fields["document"] in self._existing_documents:
+            raise QueryError("invalid_request", _REVOKED)
         self._rt.epoch += 1
         return record.ttl
 

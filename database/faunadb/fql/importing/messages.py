@@ -41,6 +41,7 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     `exported` are the collections whose documents will be written as they are. The request is
     refused if a migration separates the definition of one in `files` from the existing one.
     `allow_access` permits new roles and access providers that apply to existing data or secrets.
+    `exported_us` is the time of the export, or None if it is unknown.
     """
 
     files: dict[str, str] = {}
@@ -48,6 +49,7 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     dry_run: bool = False
     exported: frozenset[str] = frozenset()
     allow_access: bool = False
+    exported_us: int | None = None
 
 
 class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):
@@ -75,6 +77,9 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
       series has accepted before. Their documents are not written again if they have been deleted.
     - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another
       document may have the ID.
+    - `existing_documents` has IDs by collection too. They get no credential, because one may have
+      been deleted to revoke access.
+    - `dropped` are the fields that the exported collection had dropped before the export.
     - `types` has the type to convert each field to, by a path such as `a.b`. With `has_hashed_ids`,
       a value that becomes a reference is the `_id` of a MongoDB document.
     - `missing` are the CSV cells that stand for a missing value in every column.
@@ -98,6 +103,8 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     time_format: str = ""
     notation: Notation = Notation()
     notations: dict[str, Notation] = {}
+    existing_documents: dict[str, frozenset[int]] = {}
+    dropped: frozenset[str] = frozenset()
 
 
 class ConvertedImport(BatchImport, frozen=True, tag="convert"):
@@ -198,7 +205,8 @@ class BatchResult(msgspec.Struct):
     """The outcome of the first `consumed` records. The client sends the rest as another batch.
 
     - `imported` includes the `repeated` documents, which an earlier request with this batch wrote.
-    - `existing` documents were already in the collection, with the same content.
+    - `existing` documents were already in the collection, with the same content. `existing_ids` are
+      those among them that were exported.
     - `expiring` is the number of imported documents with a TTL, and `first_expiry_us` the earliest.
     - `rejects` has the reason for each rejected position.
     - `missing_collections` are named by references. If there are any, nothing was consumed, and the
@@ -223,6 +231,7 @@ class BatchResult(msgspec.Struct):
     unchecked: int = 0
     dangling: int = 0
     duplicates: list[Duplicate] | None = None
+    existing_ids: list[int] = []
 
 
 class InvalidRecord(Exception):

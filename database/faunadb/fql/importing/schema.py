@@ -94,9 +94,9 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
                 "Otherwise remove them from a copy of the .fsl files, or pass --no-schema.",
             )
         created = _apply(rt, files, notes)
-    for key in (change.key for change in kept):
+    for key in sorted(wanted.keys() & live.keys()):
         if key[0] == SystemCollection.COLLECTION and key[1] in request.exported:
-            require_same_shape(rt, wanted[key], live[key])
+            require_same_shape(rt, wanted[key], live[key], request.exported_us)
     collections = dict(rt.schema.collections)
     collections |= {each.id: each for each in rt.redefined.values() if each is not None}
     shapes = collection_shapes(collections.values())

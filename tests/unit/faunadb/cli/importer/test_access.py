@@ -80,3 +80,37 @@ def test_role_that_an_existing_function_names_needs_a_request(importer, folder):
     result = importer.run(write_export(folder, {}, "role member {}"), status=1)
 
     assert "role member" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("function", "privileges"),
+    [("@role(server) function notes() { Note.all() }\n", "notes { call }"), ("", "Key { create }")],
+)
+def test_role_that_reaches_existing_data_indirectly_needs_a_request(
+    importer, folder, function, privileges
+):
+    push(importer.store, "collection Note {}")
+    importer.store.data("Note.create({})")
+    role = f"role member {{ membership User\n privileges {privileges} }}"
+    write_export(folder, {"User": [tagged("User", 1)]}, COLLECTIONS + function + role)
+
+    assert "role member" in importer.run(folder, status=1).stderr
+
+
+def test_deleted_password_of_an_existing_document_returns_only_on_request(importer, folder):
+    store = importer.store
+    push(store, COLLECTIONS)
+    store.data("""["1", "2", "3"].forEach(id =>
+      Credential.create({ document: User.create({ id: id }), password: "open sesame" }))""")
+    export(store, folder)
+    store.data("Credential.byDocument(User('1')!)!.delete(); User('2')!.delete()")
+    owners = "Credential.all().map(.document.id).order().toArray()"
+
+    for _ in range(2):
+        importer.run(folder, status=3)
+        assert ["2", "3"] == store.data(owners)
+        (reject,) = importer.rejects()
+        assert "--allow-access" in reject["reason"]
+
+    importer.run(folder, "--allow-access")
+    assert ["1", "2", "3"] == store.data(owners)

@@ -7,7 +7,7 @@ import pytest
 from support.exporting import export
 from support.fql.engine_store import EngineStore
 from support.fql.pushes import push
-from support.importing import ImportHarness
+from support.importing import ImportHarness, tagged, write_export
 
 CREATE = "Post.create({ id: '1', a: true, b: false })"
 BOTH = "a: Boolean?; b: Boolean?"
@@ -74,7 +74,7 @@ def test_older_export_is_refused_until_it_is_migrated(importer, folder, tmp_path
     assert migrated == posts(importer.store)
 
 
-@pytest.mark.parametrize("kind", OTHER_FIELDS)
+@pytest.mark.parametrize("kind", MIGRATIONS)
 def test_older_export_is_refused_after_the_block_was_removed(importer, folder, kind):
     export_and_migrate(importer.store, folder, kind)
     push(importer.store, schema(MIGRATIONS[kind][1]))
@@ -145,3 +145,40 @@ def test_export_after_a_migration_is_accepted_after_the_block_was_removed(import
     importer.run(folder, *["--no-schema"] * (kind == "swap"))
 
     assert migrated == posts(importer.store)
+
+
+OPEN = "b: Boolean?; *: Any"
+
+
+def test_field_that_was_written_after_its_drop_is_accepted(importer, folder):
+    source = EngineStore()
+    push(source, schema(f"{BOTH}; *: Any"))
+    push(source, schema(OPEN, "drop .a"))
+    source.data(CREATE)
+    export(source, folder)
+    importer.store.now_us = source.now_us
+    push(importer.store, schema(f"{BOTH}; *: Any"))
+    importer.store.data("Post.create({ id: '2' })")
+    push(importer.store, schema(OPEN, "drop .a"))
+
+    importer.run(folder)
+
+    assert {"a": True, "b": False} == importer.store.data("Post('1')!.data")
+
+
+def test_schema_option_does_not_vouch_for_a_dropped_field(importer, folder, tmp_path):
+    export_and_migrate(importer.store, folder, "drop")
+    current = write_export(tmp_path / "current", {}, schema(*MIGRATIONS["drop"][1:]))
+
+    importer.run(folder, "--schema", str(current / "schema"), status=3)
+
+    assert [] == posts(importer.store)
+
+
+def test_older_record_without_a_time_is_rejected(importer, folder, tmp_path):
+    export_and_migrate(importer.store, folder, "move with a wildcard")
+    record = tagged("Post", 1, a=True, ts=None)
+
+    importer.run(write_export(tmp_path / "script", {"Post": [record]}), status=3)
+
+    assert [] == posts(importer.store)
