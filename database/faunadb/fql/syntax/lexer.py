@@ -22,7 +22,7 @@ import sys
 from itertools import repeat
 from typing import NoReturn
 
-from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
+from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, InvalidQuery
 
 KEYWORDS = frozenset(
     ("if", "else", "at", "match", "case", "let", "null", "true", "false", "isa", "join", "on", "of")
@@ -175,7 +175,7 @@ class _Scanner:
         for _ in repeat(None, count_max):
             found = match(text, position)
             if found is None:
-                fail(position + _indent(text, position), "expression")
+                fail(self.text, position + _indent(text, position), "expression")
             group = found.lastindex
             start, position = found.span(group)  # type: ignore[arg-type]
             if group == _WORD:
@@ -228,14 +228,14 @@ class _Scanner:
         while depth:
             edge = _COMMENT_EDGE.search(self.text, position)
             if edge is None:
-                fail(len(self.text), "`*/`")
+                fail(self.text, len(self.text), "`*/`")
             match edge[0]:
                 case "/*":
                     depth += 1
                 case "*/":
                     depth -= 1
                 case _:
-                    fail(edge.start(), "`*/`")
+                    fail(self.text, edge.start(), "`*/`")
             position = edge.end()
         return position
 
@@ -245,7 +245,7 @@ class _Scanner:
         if text[start] == "'":
             value, end = self._pieces("'", start + 1)
             if not text.startswith("'", end):
-                fail(end, "`'`")
+                fail(self.text, end, "`'`")
             tokens.append_value("string", start, end + 1, value)
             return end + 1
         if text[start] == '"':
@@ -257,7 +257,7 @@ class _Scanner:
             return self._after_text(template, value, start + 1, end)
         opening = _HEREDOC.match(text, start)
         if opening is None:
-            fail(start + 3, "heredoc delimiter on a line of its own")
+            fail(self.text, start + 3, "heredoc delimiter on a line of its own")
         if text[start + 2] == "-":
             return self._raw_heredoc(start, opening[1], opening.end())
         template = self._open(start, opening.end(), opening[1])
@@ -301,7 +301,7 @@ class _Scanner:
             self.open.append(template)
             return end + 2
         if not text.startswith('"', end):
-            fail(end, '`"`')
+            fail(self.text, end, '`"`')
         self._close(template, end, end + 1)
         return end + 1
 
@@ -316,7 +316,7 @@ class _Scanner:
             line = _HEREDOC_LINE.match(text, position)
             line_end = _LINE_ENDS.match(text, line.end()) if line else None
             if line_end is None:
-                fail(line.end() if line else position, f"`{delimiter}`")
+                fail(self.text, line.end() if line else position, f"`{delimiter}`")
             lines.append(text[position : line_end.end()])
             position = line_end.end()
         indent = min((_indent(line) for line in lines), default=0)
@@ -342,7 +342,7 @@ class _Scanner:
             at_line_start = True
         if not end:
             if not text.startswith("#{", found.end()):
-                fail(found.end(), f"`{template.delimiter}`")
+                fail(self.text, found.end(), f"`{template.delimiter}`")
             segments.append((at_line_start, found[0]))
             position = found.end()
         template.segments[len(tokens.kinds)] = segments
@@ -364,16 +364,22 @@ class _Scanner:
             )
 
 
-def fail(position: int, expected: str) -> NoReturn:
+def fail(text: str, position: int, expected: str) -> NoReturn:
     """Raise `InvalidQuery` for the unexpected character at `position`."""
-    raise InvalidQuery(Diagnostic(f"Expected {expected}", (position, position + 1)))
+    span = position, position + 1
+    hints = tuple(
+        Hint(f"This is the special space U+{ord(found):04X}. Use an ordinary one.", span)
+        for found in text[position : position + 1]
+        if found.isspace() and not found.isascii()
+    )
+    raise InvalidQuery(Diagnostic(f"Expected {expected}", span, hints=hints))
 
 
 def escape(text: str, position: int) -> tuple[str, int]:
     r"""Decode an escape such as `\n`, `\x41` or `\u{1F600}`. Return (character, end offset)."""
     found = _ESCAPE.match(text, position)
     if found is None:
-        fail(position + 1, "escape code")
+        fail(text, position + 1, "escape code")
     if found[1]:
         return _ESCAPED[found[1]], found.end()
     point = int(found[2] or found[3] or found[4], 16)

@@ -109,3 +109,15 @@ def test_hint_without_a_span_uses_the_span_of_the_error() -> None:
 def test_log_line_has_a_line_number_but_no_column() -> None:
     assert "info at *query*:2: n 3" == log_line("n 3", SourceText('\nlog("n", 3)'), (4, 12))
     assert "info at *udf:f*:0: n" == log_line("n", SourceText(None, "*udf:f*"), (4, 12))
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [("1 +\xa02", "U+00A0"), ("'a\u202fb'", "U+202F"), ("/* \u2003 */ 1", "U+2003"), ("1 § 2", "")],
+)
+def test_hint_names_a_special_space(text: str, code: str) -> None:
+    with pytest.raises(InvalidQuery) as raised:
+        parse_query(text)
+
+    (diagnostic,) = raised.value.diagnostics
+    assert [True] * bool(code) == [code in hint.message for hint in diagnostic.hints]
