@@ -46,6 +46,11 @@ def _walk(folder: Path, prefix: str, suffix: str) -> Iterator[tuple[str, str]]:
             if path.is_dir():
                 yield from _walk(path, f"{name}/", suffix)
             elif name.endswith(suffix) and (text := path.read_bytes().decode("utf-8-sig")).strip():
+                if "\r" in text.strip() and "\n" not in text:  # Only a line feed ends a comment.
+                    raise click.ClickException(
+                        f"cannot read {path}: its lines end with only a carriage return. Save it "
+                        "with Unix or Windows line endings."
+                    )
                 yield name.encode().decode(), text  # The name must be UTF-8 too.
 
 

@@ -118,6 +118,14 @@ def test_files_survive_a_push_and_a_pull_unchanged(server: Server) -> None:
     assert files == server.local()
 
 
+def test_file_without_line_feeds_is_refused(server: Server) -> None:
+    """Its first comment would hide every definition."""
+    output = server.push("// Notes\rcollection Note {}\r", status=1)
+
+    assert "main.fsl: its lines end with only a carriage return" in output
+    assert [] == server.writes
+
+
 RENAMES = [
     ("blocked: Boolean?", "locked: Boolean?; migrations { move .blocked -> .locked }"),
     ("blocked: Boolean?", "a: Boolean?; b: Int?; migrations { split .blocked -> .a, .b }"),
