@@ -1,5 +1,8 @@
 """Tests of the model that turns measurements into a recovery time."""
 
+import json
+from pathlib import Path
+
 import msgspec
 import pytest
 
@@ -10,6 +13,7 @@ from fauna_operator.model.recovery_time import estimate
 BACKUP = Work(pairs=10**7, bytes=10**10)
 LOG = Work(segments=1000, entries=10**6, pairs=10**7, bytes=10**9)
 STEPS = Measurements.__struct_fields__
+RECORDED = Path(__file__).parents[3] / "bench" / "results" / "recovery-time.json"
 
 
 def total_s(log: Work = LOG, replicas: int = 3, /, **steps: Measurement) -> float:
@@ -54,3 +58,25 @@ def test_latency_of_the_store_is_not_applied_to_the_entries() -> None:
 
 def test_each_voter_adds_time() -> None:
     assert total_s(LOG, 1) < total_s(LOG, 3) < total_s(LOG, 5)
+
+
+def test_estimate_is_a_close_upper_bound_of_the_recorded_restores() -> None:
+    backup = {"storeRef": {"name": "s3"}, "archive": {"enabled": True}}
+    spec = msgspec.convert({"storage": {"size": "4Gi"}, "backup": backup}, Spec)
+    totals, outages = [], []
+    for run in json.loads(RECORDED.read_text())["runs"]:
+        work = msgspec.convert((run["backup"], run["log"]), tuple[Work, Work])
+        estimated = estimate(*work, msgspec.convert(run["measurements"], Measurements), spec)
+        totals.append(estimated.total_s / run["actual_s"])
+        outages.append(estimated.restore_s / (run["actual_s"] - run["phases_s"]["Fencing"]))
+
+    assert 1.2 <= min(totals) <= 1.4
+    assert 1.2 <= min(outages) <= 1.4
+
+
+def test_estimate_includes_the_shutdown_delay_of_the_members() -> None:
+    def restore_s(delay: str) -> float:
+        fields = {"storage": {"size": "1Gi"}, "server": {"shutdownDelay": delay}}
+        return estimate(BACKUP, LOG, Measurements(), msgspec.convert(fields, Spec)).restore_s
+
+    assert pytest.approx(55) == restore_s("1m") - restore_s("5s")
