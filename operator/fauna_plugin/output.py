@@ -18,7 +18,12 @@ from fauna_operator.model.api.common import Condition, stored_status
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.units import epoch, format_duration
 from fauna_operator.model.certificates import TRUSTING
-from fauna_operator.model.conditions import condition_status, find_condition, ready_condition
+from fauna_operator.model.conditions import (
+    condition_status,
+    find_condition,
+    out_of,
+    ready_condition,
+)
 from fauna_operator.model.enums import (
     BackupPhase,
     ConditionType,
@@ -51,10 +56,9 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     metadata = cluster["metadata"]
     spec = cluster_spec(cluster)
     status = cluster_status(cluster)
-    ready = status.get("readyReplicas", 0)
-    desired = spec.replicas
+    ready = out_of(status.get("readyReplicas", 0), spec.replicas, "members ready")
     phase = status.get("phase", "not yet reconciled by the operator")
-    yield f"{metadata['namespace']}/{metadata['name']}: {phase}, {ready} of {desired} members ready"
+    yield f"{metadata['namespace']}/{metadata['name']}: {phase}, {ready}"
     if is_hibernated(cluster):
         command = f"kubectl fauna cluster resume {metadata['name']}"
         yield f"The volumes are kept. To start the members: {command}"
@@ -180,7 +184,7 @@ def progress(resource: Object) -> str:
     if resource["kind"] == "FaunaCluster":
         status = cluster_status(resource)
         ready = ready_condition(status)
-        members = f"{status.get('readyReplicas', 0)} of {cluster_spec(resource).replicas} ready"
+        members = out_of(status.get("readyReplicas", 0), cluster_spec(resource).replicas, "ready")
         cause = ready.get("reason"), ready.get("message")
         why = "" if ready.get("status") == "True" else ": ".join(filter(None, cause))
         return "; ".join(part for part in (status.get("phase", "Pending"), members, why) if part)

@@ -58,6 +58,17 @@ def conditions(
     return entries
 
 
+def out_of(count: int, desired: int, state: str) -> str:
+    """Compare a count with the desired one, which it exceeds during a replacement or a scale-down.
+
+    >>> out_of(2, 3, "members ready"), out_of(4, 3, "members ready")
+    ('2 of 3 members ready', '4 members ready (3 desired)')
+    """
+    if count > desired:
+        return f"{count} {state} ({desired} desired)"
+    return f"{count} of {desired} {state}"
+
+
 def combined(state: ConditionState, *findings: tuple[AnyReason, str] | None) -> ConditionState:
     """Append further findings to the message of a condition, each with its reason.
 

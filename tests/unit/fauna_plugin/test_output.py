@@ -217,6 +217,14 @@ def test_status_shows_the_ranges_the_gaps_and_the_possible_loss() -> None:
     ] == lines
 
 
+def test_surplus_member_is_not_counted_as_a_part_of_the_desired_ones() -> None:
+    replacing = cluster()
+    replacing["status"]["readyReplicas"] = 4
+
+    assert "Degraded; 4 ready (3 desired)" == output.progress(replacing)
+    assert next(output.cluster_lines(replacing, [], 0)).endswith("4 members ready (3 desired)")
+
+
 def test_status_shows_the_recovery_time_or_the_rest_of_a_restore() -> None:
     def shown(**status: Any) -> str:
         found = cluster(**status)

@@ -58,6 +58,7 @@ from fauna_operator.model.conditions import (
     ConditionStates,
     combined,
     find_condition,
+    out_of,
     readiness,
     stored_state,
 )
@@ -233,7 +234,7 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
     if leader is not None and config is not None:
         voters = len(config.voters)
         if not leader.open:
-            joined = f"{voters} of {desired.spec.voters} voters have joined"
+            joined = out_of(voters, desired.spec.voters, "voters have joined")
             return "False", _start_reason(observed), joined
         if refusal := _writes_refused(desired, observed, leader):
             return refusal

@@ -39,6 +39,7 @@ from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity, Pvc
 from fauna_operator.model.api.cluster.status import RestoreOrigin
 from fauna_operator.model.api.units import iso, seconds
+from fauna_operator.model.conditions import out_of
 from fauna_operator.model.consent import history_of
 from fauna_operator.model.enums import Reason, RestorePhase
 from fauna_operator.model.names import RESTORE
@@ -421,7 +422,7 @@ def _report_scale_up(
     if leader is not None and leader.open and voters == desired_voters:
         message = f"all {voters} voters have joined{_loss_report(request)}"
         return report(view, request, phase=RestorePhase.COMPLETED, message=message)
-    message = f"{voters} of {desired_voters} voters have joined"
+    message = out_of(voters, desired_voters, "voters have joined")
     if (
         next_request is not None
         and leader is None
