@@ -199,6 +199,7 @@ def _work_queue(
                 changes=changes,
                 read_report=partial(read_report, admin_session, key[0]),
                 metrics=metrics,
+                nodes=nodes,
                 policy=policy,
             ),
         },

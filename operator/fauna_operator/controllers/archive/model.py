@@ -51,6 +51,7 @@ class Observation(msgspec.Struct, frozen=True):
     certificate_problem: Problem | None = None  # why the certificate cannot be stored
     expiry_error: str = ""  # why the backups without a FaunaBackup were not expired
     store_is_exclusive: bool = False  # the store is a PVC that is not ReadWriteMany
+    uses_node_list: bool = False  # the scheduling rules of `desired` depend on the list of Nodes
 
     @property
     def archive_enabled(self) -> bool:

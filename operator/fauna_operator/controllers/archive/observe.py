@@ -1,7 +1,6 @@
 """The reads of the archive controller: certificates, backups, the archiver and its report."""
 
 import asyncio
-from contextlib import suppress
 
 import msgspec
 
@@ -12,16 +11,17 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import active_restores, is_exclusive
 from fauna_operator.controllers.archive import base_backups, recovery_time
 from fauna_operator.controllers.archive.model import Observation
+from fauna_operator.controllers.archive.placement import may_lose_node, with_usable_rules
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
-from fauna_operator.model.nodes import Node
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import backup_in_use
 from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_managed, is_owned_by
 from fauna_operator.runtime.client_certificates import client_certificates
+from fauna_operator.runtime.node_cache import NodeCache
 
 
 async def observe(
@@ -30,6 +30,8 @@ async def observe(
     desired: Desired,
     resource: Object,
     source: SourceCluster,
+    *,
+    nodes: NodeCache,
 ) -> Observation:
     """Read the backup-related objects of a cluster. Raises `OperatorError` if an API read fails."""
     namespace = desired.namespace
@@ -50,7 +52,10 @@ async def observe(
         raise errors.exceptions[0] from None
     deployment = _if_owned(archiver.result(), desired)
     live_replayer = if_own(replayer.result(), desired.name)
-    desired = await _with_usable_selector(kube, desired, deployment or live_replayer)
+    uses_node_list = False
+    if (live := deployment or live_replayer) and may_lose_node(desired, live):
+        desired = with_usable_rules(desired, live, await nodes.recent())
+        uses_node_list = True
     secrets = {
         item["metadata"]["name"]: secret_data(item)
         for item in listed.result()
@@ -79,6 +84,7 @@ async def observe(
             if "storeRef" not in item["spec"]
         ),
         store_is_exclusive=exclusive.result(),
+        uses_node_list=uses_node_list,
     )
     if deployment is None or not observed.needs_archiver or has_foreign_status(resource):
         return msgspec.structs.replace(observed, no_report="the archiver has not been created yet")
@@ -94,27 +100,6 @@ async def observe(
     restores = await active_restores(kube, namespace) if can_expire else []
     in_use = frozenset(backup_in_use(each).backup_name for each in restores)
     return msgspec.structs.replace(observed, report=report, in_use=in_use)
-
-
-async def _with_usable_selector(
-    kube: KubernetesReader, desired: Desired, deployment: Object | None
-) -> Desired:
-    """Keep the node selector of `deployment` while no Node matches that of the spec.
-
-    A new selector would stop the old pod first, and with it the archiving or the replay.
-    """
-    if deployment is None:
-        return desired
-    rules = desired.spec.scheduling
-    live = deployment["spec"]["template"]["spec"].get("nodeSelector", {})
-    if rules.node_selector.items() <= live.items():
-        return desired
-    with suppress(Refused):  # The operator may lack the permission.
-        labels = [Node.from_resource(item).labels async for item in kube.scan("Node", "")]
-        if not any(rules.node_selector.items() <= each.items() for each in labels):
-            rules = msgspec.structs.replace(rules, node_selector=live)
-    spec = msgspec.structs.replace(desired.spec, scheduling=rules)
-    return msgspec.structs.replace(desired, spec=spec)
 
 
 async def _is_store_exclusive(

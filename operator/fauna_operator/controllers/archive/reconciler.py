@@ -36,6 +36,7 @@ from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.client_certificates import issue_certificate
 from fauna_operator.runtime.metrics import Metrics
+from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -79,6 +80,7 @@ class ArchiveReconciler(Reconciler):
         *,
         read_report: ReadReport,
         metrics: Metrics | None = None,
+        nodes: NodeCache | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, clock, policy=policy)
@@ -87,6 +89,7 @@ class ArchiveReconciler(Reconciler):
         # The archiver's address and settings, the Unix time of its last report, and that report.
         self._last_report: tuple[object, float, ArchiverReport] | None = None
         self._metrics = metrics
+        self._nodes = nodes or NodeCache(self._kube)
         self._expiry = BackupExpiry(self._kube)
         self._written_at = 0.0  # Unix time of the last status write
         self._idle: Idle | None = None
@@ -119,14 +122,25 @@ class ArchiveReconciler(Reconciler):
         ):
             self._idle = msgspec.structs.replace(idle, count=count)
             return IDLE_S
-        observed = await observe(
-            self._kube, partial(self._recent_report, source), desired, resource, source
-        )
+        observed = await self._observe(desired, resource, source)
         delay_s, is_idle = await self._act(self._writer_for(resource), observed)
         if count is not None and is_idle:
             kept = None if observed.uses_backups else observed
             self._idle = Idle(count, versions, self._clock() + CACHE_TTL_S, kept)
         return delay_s
+
+    async def _observe(
+        self, desired: Desired, resource: Object, source: SourceCluster
+    ) -> Observation:
+        """Observe the cluster, with a fresh list of Nodes if a pod is about to move."""
+        report = partial(self._recent_report, source)
+        read = partial(observe, self._kube, report, desired, resource, source, nodes=self._nodes)
+        observed = await read()
+        actions = plan(observed, self._clock()) if observed.uses_node_list else ()
+        if not any(isinstance(action, Apply) for action in actions):
+            return observed
+        await self._nodes.refresh()
+        return await read()
 
     async def _act(self, writer: ResourceWriter, observed: Observation) -> tuple[float, bool]:
         """Act and write the status. Return the requeue delay, and whether the cluster is idle."""

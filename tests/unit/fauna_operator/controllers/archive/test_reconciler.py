@@ -12,7 +12,9 @@ from fauna_operator.manager.finalizers import remove_finalizers_in_terminating_n
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.certificates import RENEW_BEFORE_S
+from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import DEFAULT_POLICY
+from fauna_operator.runtime.node_cache import NodeCache
 from support.k8s.fake_archiver import no_report, with_ca
 from support.k8s.fake_jobs import (
     CLUSTER,
@@ -28,10 +30,10 @@ from support.k8s.zoned_cluster import zoned_node
 DAY = 86_400.0
 
 
-def reconcile(env: BackupEnvironment) -> None:
+def reconcile(env: BackupEnvironment, nodes: NodeCache | None = None) -> None:
     asyncio.run(
         ArchiveReconciler(
-            env, (NAMESPACE, CLUSTER), lambda: env.now, read_report=no_report
+            env, (NAMESPACE, CLUSTER), lambda: env.now, read_report=no_report, nodes=nodes
         ).reconcile()
     )
 
@@ -45,22 +47,68 @@ def add_backup(env: BackupEnvironment, name: str, **status: Any) -> None:
     env.put({**backup(name), "status": {"startedAt": iso(env.now), **status}})
 
 
-def test_archiver_keeps_its_node_selector_until_a_node_matches_the_new_one() -> None:
+def scheduled(env: BackupEnvironment, pool: str, nodes: NodeCache | None = None) -> Manifest:
+    """Select a pool and tolerate its taint, and return the resulting pod spec of the archiver."""
+    rules = {"nodeSelector": {"pool": pool}, "tolerations": [{"key": pool, "operator": "Exists"}]}
+    env.objects["FaunaCluster", CLUSTER]["spec"]["scheduling"] = rules
+    for _ in range(3):
+        reconcile(env, nodes)
+    return dict(env.objects["Deployment", f"{CLUSTER}-archive"]["spec"]["template"]["spec"])
+
+
+def archiving_in_old_pool() -> BackupEnvironment:
     env = with_ca(new_environment())
     env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["archive"] = {"enabled": True}
+    env.put(zoned_node("n0", "a", "old"))
+    scheduled(env, "old")
+    return env
 
-    def pool_after(wanted: str) -> str:
-        spec = env.objects["FaunaCluster", CLUSTER]["spec"]
-        spec["scheduling"] = {"nodeSelector": {"pool": wanted}}
-        for _ in range(3):
-            reconcile(env)
-        pod = env.objects["Deployment", f"{CLUSTER}-archive"]["spec"]["template"]["spec"]
-        return str(pod["nodeSelector"]["pool"])
 
-    assert ["old", "old"] == [pool_after("old"), pool_after("new")]
+def test_archiver_keeps_its_node_selector_until_a_node_matches_the_new_one() -> None:
+    env = archiving_in_old_pool()
+
+    assert {"pool": "old"} == scheduled(env, "new")["nodeSelector"]
     assert 1 == sum("Deployment" in line for line in env.log)
     env.put(zoned_node("n1", "a", "new"))
-    assert "new" == pool_after("new")
+    assert {"pool": "new"} == scheduled(env, "new")["nodeSelector"]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"spec": {"unschedulable": True}},
+        {"spec": {"taints": [{"key": "other", "effect": "NoSchedule"}]}},
+        {"status": {"conditions": [{"type": "Ready", "status": "False"}]}},
+        {"status": zoned_node("n1", "a", cpu="10m")["status"]},
+    ],
+    ids=["cordoned", "tainted", "not ready", "too small"],
+)
+def test_archiver_stays_while_no_matching_node_can_run_it(fields: Manifest) -> None:
+    env = archiving_in_old_pool()
+    before = scheduled(env, "old")
+    env.put(zoned_node("n1", "a", "new") | fields)
+
+    assert before == scheduled(env, "new")
+
+
+def test_archiver_follows_the_spec_once_its_own_pool_is_gone() -> None:
+    env = archiving_in_old_pool()
+    env.remove("Node", "n0")
+
+    assert {"pool": "new"} == scheduled(env, "new")["nodeSelector"]
+
+
+def test_archiver_waits_by_the_shared_list_of_nodes_and_moves_by_a_fresh_one() -> None:
+    env = archiving_in_old_pool()
+    env.put(zoned_node("n1", "a", "new"))
+    nodes = NodeCache(env)
+    asyncio.run(nodes.refresh())
+    env.remove("Node", "n1")
+
+    assert {"pool": "old"} == scheduled(env, "new", nodes)["nodeSelector"]
+    listed = nodes.latest
+    scheduled(env, "new", nodes)
+    assert listed is nodes.latest
 
 
 def test_backup_certificate_contains_cluster_and_role() -> None:
