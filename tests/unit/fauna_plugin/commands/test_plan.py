@@ -78,6 +78,7 @@ def test_operator_does_what_was_predicted(seed: int) -> None:
 
         was, now = ({*each.voters, *each.learners} for each in (before, env))
         members, volumes = forecast["members"], forecast["volumes"]
+        had_data = {key for key, nonce in (before.voters | before.learners).items() if nonce}
         is_serving = before.leader() is not None
         is_complete = "True" in (
             env.condition(kind).get("status") for kind in ("Ready", "Suspended")
@@ -90,14 +91,14 @@ def test_operator_does_what_was_predicted(seed: int) -> None:
         quarantined = {*env.claims(quarantined=True)} - {*before.claims(quarantined=True)}
         expected = {
             "complete": is_complete,
-            "added": now - was,
+            "added": now - had_data,
             "restarted": set(env.restarts) & was & now,
             "removed": was - now,
             "created": claims[1] - claims[0],
             "resized": {n for n in sizes[0] if sizes[1].get(n, sizes[0][n]) != sizes[0][n]},
             "quarantined": quarantined,
             "deleted": claims[0] - claims[1] - quarantined,
-            "copies": len((now - was) & env.alive()),
+            "copies": len((now - had_data) & env.alive()),
             "during": env.tolerance_min if env.tolerance_min >= 0 else None,
             "after": env.tolerance() if env.tolerance() >= 0 else None,
             "pause": is_serving and env.tolerance_min < 0,
@@ -141,6 +142,30 @@ def test_text_lists_the_moves_and_their_effect() -> None:
         "Writes: continue",
         "Leader transfers: 1",
     ] == lines
+
+
+def test_successor_that_has_waited_for_a_node_counts_as_a_copy() -> None:
+    env = started(replicas=1)
+    env.edit(scheduling={"nodeSelector": {"pool": "typo"}})
+    env.settle()
+    env.add_nodes("b", "new")
+
+    forecast = predicted(ZonedKubectl(env), scheduling=NEW_POOL)
+
+    assert [] == forecast["problems"]
+    assert 1 == forecast["copies"]
+    assert [{"name": "orders-1", "action": "Move", "successor": "orders-2"}] == forecast["members"]
+
+
+def test_reverting_an_impossible_selector_removes_the_successor_without_a_copy() -> None:
+    env = started(replicas=1)
+    env.edit(scheduling=NEW_POOL)
+    env.settle()
+
+    forecast = predicted(ZonedKubectl(env), scheduling={"nodeSelector": {"pool": "old"}})
+
+    assert 0 == forecast["copies"]
+    assert [{"name": "orders-2", "action": "Remove"}] == forecast["members"]
 
 
 def test_pause_of_writes_fails_only_on_request() -> None:

@@ -5,7 +5,7 @@ from fauna_operator.controllers.cluster.forecast.world import Snapshot, World
 from fauna_operator.controllers.cluster.observe.timers import GAP_S_MAX, Timers
 from fauna_operator.controllers.cluster.plan import RULES, Rule, plan
 from fauna_operator.controllers.cluster.plan.resources import report_server_secret
-from fauna_operator.controllers.cluster.plan.view import NODE_GONE_S_MAX
+from fauna_operator.controllers.cluster.plan.view import NODE_GONE_S_MAX, View
 from fauna_operator.controllers.cluster.status.status import status
 from fauna_operator.controllers.cluster.status.topology import leader_finding, topology_findings
 from fauna_operator.model import Action, ClusterIdentity, Desired, Observed, Plan
@@ -40,7 +40,8 @@ def predict(
 ) -> tuple[Forecast, list[Action]]:
     """Return a summary of what the operator will do until it is idle, and its actions in order."""
     world = World(snapshot, desired)
-    recorder, timers = Recorder(desired, world), Timers()
+    recorder = Recorder(View(desired, world.observe(), now, policy), world)
+    timers = Timers()
     problems, notes = _begin(world, desired)
     actions: list[Action] = []
     idle_s_max = seconds(desired.spec.update_strategy.min_ready_duration) + 2 * NODE_GONE_S_MAX

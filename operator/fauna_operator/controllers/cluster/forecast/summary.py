@@ -5,13 +5,14 @@ from typing import Literal
 import msgspec
 
 from fauna_operator.controllers.cluster.forecast.world import PVC, World
+from fauna_operator.controllers.cluster.plan.scheduling import is_new
+from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import (
     Action,
     Annotate,
     ChangeMembership,
     Create,
     Delete,
-    Desired,
     ModifyPvc,
     Plan,
     ResizePvc,
@@ -78,10 +79,11 @@ class Forecast(msgspec.Struct, rename="camel"):
 class Recorder:
     """Follows the actions of a prediction, and their effect on its world."""
 
-    def __init__(self, desired: Desired, world: World) -> None:
-        self._desired = desired
+    def __init__(self, view: View, world: World) -> None:
+        self._desired = view.desired
         self._world = world
         self._initial = set(world.members)
+        self._had_data = {each for each in world.members if not is_new(view, each)}
         self._was_running = world.running
         self._state_bytes = internal(world.status).get("stateBytes", 0)
         self._before = self._during = world.fault_tolerance if world.is_open else None
@@ -107,8 +109,8 @@ class Recorder:
             case ChangeMembership(op="remove") if (
                 plan.operation_type == OperationType.REPLACE_MEMBER
             ):
-                unpaired = self._world.members - self._initial - set(self._successors.values())
-                if unpaired and action.member_id in self._initial:
+                unpaired = self._world.members - self._had_data - set(self._successors.values())
+                if unpaired and action.member_id in self._had_data:
                     self._successors[action.member_id] = max(unpaired)
             case _:
                 self._volumes += filter(None, [_volume_change(action)])
@@ -120,7 +122,7 @@ class Recorder:
     def forecast(self, problems: list[Finding], notes: list[Finding]) -> Forecast:
         """Return the summary of the actions so far."""
         world = self._world
-        joined = (world.members - self._initial) & world.running
+        joined = (world.members - self._had_data) & world.running
         after = world.fault_tolerance if world.is_open else None
         return Forecast(
             self._desired.namespace,
@@ -139,9 +141,9 @@ class Recorder:
     def _member_changes(self) -> list[MemberChange]:
         name = self._desired.member
         final = self._world.members
-        added = (final | self._started) - self._initial - set(self._successors.values())
+        added = (final - self._had_data) | (self._started - self._initial)
         changes = []
-        for each in sorted(self._initial | added):
+        for each in sorted((self._initial | added) - set(self._successors.values())):
             if each in self._successors:
                 changes.append(MemberChange(name(each), "Move", name(self._successors[each])))
             elif each in added or each not in final:
