@@ -315,6 +315,30 @@ spec:
                   with another database of the same name only if a FaunaRestore has put it in
                   that one's place, or after `spec.confirm`.
                 type: string
+              movedFrom:
+                description: >-
+                  The last 8 clusters that the database has left. If a restore of one of them
+                  reopens the former database, the operator disables that again.
+                type: array
+                items:
+                  type: object
+                  required:
+                  - cluster
+                  - databaseID
+                  - disabledAt
+                  properties:
+                    cluster:
+                      description: The cluster that the database has left.
+                      type: string
+                      maxLength: 104
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    databaseID:
+                      description: The `global_id` of the database there.
+                      type: string
+                    disabledAt:
+                      description: The exact time of the transaction that disabled it.
+                      type: string
+                      format: date-time
               schemaHeld:
                 description: >-
                   True from a restore of the database until its schema matches the files. Meanwhile,

@@ -557,8 +557,9 @@ spec:
                 description: >-
                   Reasons that the restored data may not be what you intend. A warning that
                   begins with `expired_documents` counts the documents whose `ttl` has passed
-                  since the restored time. A quorum recovery names each member whose newer log
-                  it gives up because its state is damaged.
+                  since the restored time. One that begins with `moved_databases` names the
+                  databases that have left the cluster since then. A quorum recovery names each
+                  member whose newer log it gives up because its state is damaged.
                 type: array
                 items:
                   type: string

@@ -52,11 +52,19 @@ async def read_referents(kube: KubernetesReader, cluster: Object | None) -> Refe
 
 async def scan_clusters(kube: KubernetesReader, namespaces: Iterable[str]) -> AsyncIterator[Object]:
     """Yield the FaunaClusters of `namespaces`, except those with the status of another one."""
+    async for item in scan_namespaces(kube, "FaunaCluster", namespaces):
+        if not has_foreign_status(item):
+            yield item
+
+
+async def scan_namespaces(
+    kube: KubernetesReader, kind: str, namespaces: Iterable[str]
+) -> AsyncIterator[Object]:
+    """Yield the objects of a kind in `namespaces`."""
     for namespace in namespaces:
         with suppress(Refused):  # the operator's Role was deleted with the namespace
-            async for item in kube.scan("FaunaCluster", namespace):
-                if not has_foreign_status(item):
-                    yield item
+            async for item in kube.scan(kind, namespace):
+                yield item
 
 
 async def missing_mount(kube: KubernetesReader, namespace: str, storage: BackupStore) -> str:

@@ -15,7 +15,7 @@ from fauna_operator.clients.admin_api import AdminClient, AdminSession
 from fauna_operator.clients.archiver_api import read_report
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kube, connect
-from fauna_operator.clients.lookups import scan_clusters
+from fauna_operator.clients.lookups import scan_clusters, scan_namespaces
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cluster.fleet import Fleet
@@ -176,6 +176,7 @@ def _work_queue(
                     read_destination, DatabaseClient(admin_session, key[0]), gate
                 ),
                 scan_clusters=partial(scan_clusters, kube, namespaces),
+                scan_databases=partial(scan_namespaces, kube, "FaunaDatabase", namespaces),
                 policy=policy,
             ),
             "FaunaRoleChange": lambda key: RoleChangeReconciler(kube, key, clock, policy=policy),

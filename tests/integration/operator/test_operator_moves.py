@@ -275,6 +275,22 @@ def test_tenant_cannot_open_both_sides(world: TwoClusters) -> None:
     shop.assert_moved()
 
 
+def test_source_as_a_restore_leaves_it_is_disabled_again(world: TwoClusters) -> None:
+    """No query can remove `mode_ts`, so a new database stands in for the restored source."""
+    shop = Shop(world)
+    shop.move()
+    parent = f"{SECRET}:namespace_web:admin"
+    world.query(SOURCE, f'Database.byName("{shop.name}")!.delete()', parent)
+    restored = world.query(SOURCE, f'Database.create({{name: "{shop.name}"}}).global_id', parent)
+    shop.status()["movedFrom"][0]["databaseID"] = restored.data
+
+    world.settle()
+
+    assert "disabled" == world.query(SOURCE, f'Database.byName("{shop.name}")!.mode', parent).data
+    assert 1 == world.kube.of["web"].events.count("SourceReopened")
+    assert "Applied" == shop.reason()
+
+
 def test_undo_gives_new_keys_and_does_not_repeat_the_mistake(world: TwoClusters) -> None:
     shop = Shop(world)
     before = shop.query("Time.now()")

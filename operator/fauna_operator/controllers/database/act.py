@@ -7,7 +7,7 @@ reconcile issues another key, and finds that one by its `data.managedBy`.
 
 from base64 import b64encode
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any, assert_never
 
@@ -29,6 +29,7 @@ from fauna_operator.controllers.database.model import (
     Database,
     DeleteDatabase,
     DeleteSecret,
+    DisableAgain,
     DisableSource,
     IssueKey,
     Key,
@@ -56,7 +57,8 @@ UPDATE_DATABASE = "Database.byName(name)!.update(settings).name"
 DELETE_DATABASE = "Database.byName(name)?.delete(); null"
 DISABLE_SOURCE = """
 let database = Database.byName(name)!
-if (database.global_id != id || database.mode_ts != Time(mode_ts)) abort("the source has changed")
+let expected_ts = if (mode_ts != null) Time(mode_ts)
+if (database.global_id != id || database.mode_ts != expected_ts) abort("the source has changed")
 let time = if (database.mode == "disabled") database.mode_ts else TransactionTime()
 let departure = { cluster: cluster, id: target_id, time: time }
 database.update({ mode: "disabled", data: Object.fromEntries([[field, departure]]) })
@@ -83,6 +85,7 @@ class Actor:
     connection: Connection | None  # None if the cluster is unavailable
     database: Database
     address: Mapping[str, str]
+    sources: Mapping[str, Connection]  # to the available clusters of `status.movedFrom`
 
     async def perform(self, action: Action) -> None:  # noqa: C901, PLR0912 - one case each
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
@@ -100,6 +103,8 @@ class Actor:
                 await self._write_or_stall(UPDATE_DATABASE, {"mode": MODES[action.mode]})
             case DisableSource():
                 await self._disable_source(action)
+            case DisableAgain():
+                await replace(self, connection=self.sources[action.source]).perform(action.step)
             case DeleteDatabase():
                 await self._query("", DELETE_DATABASE, name=spec.name)
             case StageSchema():
@@ -139,7 +144,7 @@ class Actor:
             DISABLE_SOURCE,
             name=self.database.spec.name,
             id=action.id,
-            mode_ts=action.mode_change_time,
+            mode_ts=action.mode_change_time or None,
             cluster=action.cluster,
             target_id=action.target_id,
             field=MOVED_TO,

@@ -25,6 +25,8 @@ from fauna_operator.model.api.database import (
     DatabaseSpec,
     DuplicatesStatus,
     KeySpec,
+    MoveSource,
+    move_sources,
 )
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.consent import History
@@ -62,6 +64,7 @@ class Database(msgspec.Struct, frozen=True):
     cluster: str = ""  # as in `status.cluster`; "" until the first reconcile
     is_schema_held: bool = False
     staged_files: tuple[str, ...] = ()  # the digests of the files that the operator may have staged
+    moved_from: tuple[MoveSource, ...] = ()
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> Database:
@@ -91,6 +94,7 @@ class Database(msgspec.Struct, frozen=True):
             cluster=status.get("cluster", ""),
             is_schema_held=status.get("schemaHeld", False),
             staged_files=tuple(status.get("internal", {}).get(STATUS_STAGED, "").split()),
+            moved_from=move_sources(resource),
         )
 
     @property
@@ -238,6 +242,14 @@ class Contents(msgspec.Struct, frozen=True):
     departure: Departure | None = None
 
 
+class FormerDatabase(msgspec.Struct, frozen=True):
+    """The database that has the name in a cluster of `status.movedFrom`."""
+
+    id: str
+    mode_change_time: str  # "" if it has never had a mode
+    can_change: bool  # the cluster reports that it accepts writes
+
+
 class Observation(msgspec.Struct, frozen=True):
     """The observed state for one FaunaDatabase.
 
@@ -320,6 +332,16 @@ class DisableSource(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"disable the former database, which has moved to FaunaCluster {self.cluster}"
+
+
+class DisableAgain(msgspec.Struct, frozen=True):
+    """Repeat the last step of a move in the cluster `source`, where a restore has undone it."""
+
+    source: str
+    step: DisableSource
+
+    def __str__(self) -> str:
+        return f"disable the former database in {self.source}, which a restore has reopened"
 
 
 class DeleteDatabase(msgspec.Struct, frozen=True):
@@ -423,6 +445,7 @@ Action = (
     | WriteDatabase
     | SetMode
     | DisableSource
+    | DisableAgain
     | DeleteDatabase
     | StageSchema
     | CommitSchema
@@ -447,3 +470,4 @@ class Plan(msgspec.Struct, frozen=True):
     is_schema_held: bool = False  # the value of `status.schemaHeld`
     staged_files: tuple[str, ...] | None = None  # the new `Database.staged_files`, if it is known
     is_for_target: bool = False  # the actions apply to the target of a move, not to its source
+    moved_from: tuple[MoveSource, ...] | None = None  # the new `status.movedFrom`, if it changes

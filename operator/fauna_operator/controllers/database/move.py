@@ -11,7 +11,11 @@ Invariants:
   has every acknowledged write. One source passes to only one target.
 - No step makes the source writable, or creates or deletes a database on either side.
 - The Secrets return to the source if it is reopened before the point of no return.
+- The write that records the target also records the source. A restore of the source's cluster
+  undoes step 2 with all other data, and `with_sources_closed` then repeats it.
 """
+
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
@@ -19,7 +23,9 @@ from fauna_operator.controllers.database.model import (
     Action,
     Contents,
     Database,
+    DisableAgain,
     DisableSource,
+    FormerDatabase,
     Observation,
     Origin,
     Plan,
@@ -29,6 +35,8 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.controllers.database.plan import plan_keys, withdrawn_keys
 from fauna_operator.model import Blocked
+from fauna_operator.model.api.database import MOVE_SOURCES_MAX, MoveSource
+from fauna_operator.model.api.units import epoch
 from fauna_operator.model.enums import Reason
 
 _STRICTNESS = "ReadWrite", "ReadOnly", "Disabled"
@@ -49,10 +57,38 @@ def plan_move(database: Database, source: Observation, target: Observation, now:
     if old.departure is None:
         return _switch(database, source, old, target, now)
     if new is not None and new.id == old.departure.id:
-        return replace(_in_source(database), database_id=new.id, cluster=destination)
+        earlier = (each for each in database.moved_from if each.cluster != destination)
+        left = (*earlier, MoveSource(database.cluster, old.id, old.departure.time))
+        arrived = replace(_in_source(database), database_id=new.id, cluster=destination)
+        return replace(arrived, moved_from=left[-MOVE_SOURCES_MAX:])
     why = f"the database has already moved to FaunaCluster {old.departure.cluster}"
     missing = Blocked(Reason.MOVE_BLOCKED, f"{why}, and {destination} does not have that copy")
     return _in_source(database, target.unavailable or missing)
+
+
+def with_sources_closed(
+    planned: Plan, database: Database, found: Mapping[MoveSource, FormerDatabase]
+) -> Plan:
+    """Add the steps that disable each former database whose mode is older than its move.
+
+    A later mode is the choice of the cluster's owner, because no restore turns back cluster time.
+    """
+    actions, blockers = list(planned.actions), list(planned.blockers)
+    for source, former in found.items():
+        changed_at = former.mode_change_time
+        is_undone = not changed_at or epoch(changed_at) < epoch(source.disabled_at)
+        if former.id != source.database_id or not is_undone:
+            continue
+        if former.can_change:
+            step = DisableSource(former.id, changed_at, database.cluster, database.database_id)
+            actions.append(DisableAgain(source.cluster, step))
+        else:
+            message = (
+                f"a restore has reopened the former database in {source.cluster}; it is disabled "
+                "once that cluster accepts writes"
+            )
+            blockers.append(Blocked(Reason.CLUSTER_UNAVAILABLE, message))
+    return replace(planned, actions=tuple(actions), blockers=tuple(blockers))
 
 
 def _switch(

@@ -27,6 +27,7 @@ from fauna_operator.controllers.database.model import (
     Database,
     DataLoss,
     Departure,
+    FormerDatabase,
     Key,
     KeyRecord,
     KeySecret,
@@ -40,11 +41,11 @@ from fauna_operator.controllers.database.parents import enter_parent
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
-from fauna_operator.model.api.database import MODES, DuplicatesStatus
+from fauna_operator.model.api.database import MODES, DuplicatesStatus, MoveSource
 from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import ConditionType, Reason
-from fauna_operator.model.objects import Object, secret_data
+from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
 from fauna_operator.model.tenant_ownership import OWNER
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
@@ -174,6 +175,39 @@ class Observer:
         )
         return await self._with_contents(database, observed, connection)
 
+    async def observe_source(
+        self, database: Database, source: MoveSource
+    ) -> tuple[FormerDatabase, Connection] | None:
+        """Return the database in a former cluster and the connection to it, if it can be read.
+
+        Raises `OperatorError` if a request fails.
+        """
+        database = msgspec.structs.replace(database, cluster=source.cluster)
+        found = await self._cluster(database)
+        if isinstance(found, Blocked) or isinstance(found.connected, Blocked):
+            return None
+        status = cluster_status(found.resource)
+        if status.get("role") == names.STANDBY:
+            return None
+        connection: Connection | Blocked = found.connected[0]
+        if found.grant is not None:
+            connection = await enter_parent(
+                self._client, found.connected[0], found.grant, is_standby=False, may_create=False
+            )
+        if isinstance(connection, Blocked):
+            return None
+        if (settings := await self._settings(connection, database)) is None:
+            return None
+        can_change = _write_refusal(database, status) is None
+        return FormerDatabase(settings["id"], settings.get("mode_ts") or "", can_change), connection
+
+    async def _settings(self, connection: Connection, database: Database) -> Manifest | None:
+        name = database.spec.name
+        fields = {"records": RECORDS, "owner": OWNER, "moved_to": MOVED_TO}
+        found = await self._client.query(connection, "", SETTINGS_QUERY, name=name, **fields)
+        settings: Manifest | None = found["data"]
+        return settings
+
     async def _with_contents(
         self, database: Database, observed: Observation, connection: Connection
     ) -> tuple[Observation, Connection | None]:
@@ -254,9 +288,7 @@ class Observer:
         self, connection: Connection, database: Database, observed: Observation
     ) -> Contents | Blocked | None:
         name = database.spec.name
-        fields = {"records": RECORDS, "owner": OWNER, "moved_to": MOVED_TO}
-        found = await self._client.query(connection, "", SETTINGS_QUERY, name=name, **fields)
-        if (settings := found["data"]) is None:
+        if (settings := await self._settings(connection, database)) is None:
             return None
         if settings.pop("is_parent", False):
             message = f"database {name} belongs to a namespace in spec.sharing; use another name"

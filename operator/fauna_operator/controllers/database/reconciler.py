@@ -3,6 +3,7 @@
 import logging
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import cast
 
@@ -16,6 +17,7 @@ from fauna_operator.controllers.database.model import (
     KIND,
     Action,
     Database,
+    DisableAgain,
     IssueKey,
     Observation,
     Plan,
@@ -26,7 +28,7 @@ from fauna_operator.controllers.database.model import (
     SetMode,
     UpdateSecret,
 )
-from fauna_operator.controllers.database.move import plan_move
+from fauna_operator.controllers.database.move import plan_move, with_sources_closed
 from fauna_operator.controllers.database.observe import Observer
 from fauna_operator.controllers.database.plan import plan
 from fauna_operator.controllers.database.status import (
@@ -35,7 +37,7 @@ from fauna_operator.controllers.database.status import (
     describe_admin_keys,
     status,
 )
-from fauna_operator.errors import Refused, Unreachable
+from fauna_operator.errors import OperatorError, Refused, Unreachable
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.api.database import DatabaseStatus
@@ -106,10 +108,11 @@ class DatabaseReconciler(Reconciler):
                 address = target.address
         else:
             planned = plan(database, observed, self._clock())
+        planned, sources = await _close_sources(self._observer, database, planned)
         writer = self._writer_for(resource)
         if not database.is_gone:
             await self._update_status(writer, database, observed, planned)
-        actor = Actor(writer, self._client, connection, database, address)
+        actor = Actor(writer, self._client, connection, database, address, sources)
         perform = partial(self._perform, actor)
         await self._perform_all(planned.actions, perform, self._clock(), _is_independent)
         self._last_error = None
@@ -135,6 +138,7 @@ class DatabaseReconciler(Reconciler):
         observed, _ = await _observe(self._cached_observer, database)
         now = self._clock()
         planned = plan(database, observed, now)
+        planned, _ = await _close_sources(self._cached_observer, database, planned)
         before = resource.get("status") or {}
         after = status(
             database, observed, planned, None, before=cast(DatabaseStatus, before), now=now
@@ -157,7 +161,7 @@ class DatabaseReconciler(Reconciler):
         log.info("%s %s/%s: %s", KIND, *self._key, action)
         await actor.perform(action)
         if reason := EVENT_REASONS.get(type(action)):
-            warning = isinstance(action, RetainDatabase)
+            warning = isinstance(action, RetainDatabase | DisableAgain)
             await self._emit(actor.writer, Event(reason, str(action), warning=warning))
 
     async def _update_status(
@@ -194,13 +198,25 @@ async def _observe(observer: Observer, database: Database) -> tuple[Observation,
         return Observation(unavailable=Blocked(Reason.RECONCILE_FAILED, str(error))), None
 
 
+async def _close_sources(
+    observer: Observer, database: Database, planned: Plan
+) -> tuple[Plan, dict[str, Connection]]:
+    """Return the plan with the steps for the former clusters, and the connections to those."""
+    found = {}
+    connections = {}
+    for source in () if database.deleting else database.moved_from:
+        with suppress(OperatorError):  # The cluster may be down for good.
+            if observed := await observer.observe_source(database, source):
+                found[source], connections[source.cluster] = observed
+    return with_sources_closed(planned, database, found), connections
+
+
 def _poll_delay_s(planned: Plan) -> float:
     is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
     return WAITING_S if is_waiting else IDLE_S
 
 
 def _is_independent(action: Action, _refused: Action) -> bool:
-    """Return whether an action is for a key or the mode, which no refusal may delay."""
-    return isinstance(
-        action, SetMode | IssueKey | RecordKeys | SetKeyRole | RevokeKey | UpdateSecret
-    )
+    """Return whether an action is for a key or a mode, which no refusal may delay."""
+    is_for_key = isinstance(action, IssueKey | RecordKeys | SetKeyRole | RevokeKey | UpdateSecret)
+    return is_for_key or isinstance(action, SetMode | DisableAgain)

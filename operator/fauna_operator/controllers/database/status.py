@@ -11,6 +11,7 @@ from fauna_operator.controllers.database.model import (
     CommitSchema,
     Database,
     DeleteDatabase,
+    DisableAgain,
     DisableSource,
     IssueKey,
     KeySecret,
@@ -53,6 +54,7 @@ EVENT_REASONS: dict[type[Action], EventReason] = {
     WriteDatabase: EventReason.DATABASE_APPLIED,
     SetMode: EventReason.DATABASE_APPLIED,
     DisableSource: EventReason.SOURCE_DISABLED,
+    DisableAgain: EventReason.SOURCE_REOPENED,
     DeleteDatabase: EventReason.DATABASE_DELETED,
     RetainDatabase: EventReason.DATABASE_RETAINED,
     CommitSchema: EventReason.SCHEMA_APPLIED,
@@ -86,6 +88,8 @@ def status(
         "conditions": conditions(states, stored_conditions(before), database.generation, now),
     }
     result.update(_managed_database(database, observed, planned))
+    if sources := planned.moved_from or database.moved_from:
+        result["movedFrom"] = [msgspec.to_builtins(each) for each in sources]
     keys = [
         _key_status(key, secret)
         for key in database.spec.keys

@@ -59,6 +59,7 @@ class Observation(msgspec.Struct, frozen=True):
     destination: Destination | Blocked | None = None  # `Blocked` if the cluster cannot be queried
     has_load_certificate: bool = False
     load_job: Job | None = None
+    moved_at: dict[str, float] = {}  # the Unix time at which each FaunaDatabase left the target
 
 
 class Step(msgspec.Struct, frozen=True):

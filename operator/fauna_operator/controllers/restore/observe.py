@@ -11,6 +11,8 @@ from fauna_operator.controllers.restore.destination import ReadDestination
 from fauna_operator.controllers.restore.model import Observation, TargetCluster
 from fauna_operator.model import Desired, RestoreRequest, names
 from fauna_operator.model.api.cluster.status import cluster_status
+from fauna_operator.model.api.database import move_sources
+from fauna_operator.model.api.units import epoch
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.certificates import LOAD
 from fauna_operator.model.conditions import find_condition, has_quorum
@@ -24,7 +26,7 @@ from fauna_operator.model.results.jobs import ValidationResult
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import if_own
 
-ScanClusters = Callable[[], AsyncIterator[Object]]
+Scan = Callable[[], AsyncIterator[Object]]
 
 
 async def observe(
@@ -68,7 +70,7 @@ async def observe(
 
 
 async def observe_source(
-    scan_clusters: ScanClusters, request: RestoreRequest, observed: Observation
+    scan_clusters: Scan, request: RestoreRequest, observed: Observation
 ) -> Observation:
     """Add the status of the cluster whose backup was selected, if consent may be missing."""
     job = observed.validation_job
@@ -78,6 +80,28 @@ async def observe_source(
     statuses = (cluster_status(each) async for each in scan_clusters())
     sources = [each async for each in statuses if each.get("clusterID") == source_id]
     return msgspec.structs.replace(observed, source_statuses=tuple(sources))
+
+
+async def observe_moves(
+    scan_databases: Scan, request: RestoreRequest, observed: Observation
+) -> Observation:
+    """Add the databases that have left the target of a validated restore in place.
+
+    Any namespace can forge a status, so only the cluster's own and its tenants count.
+    """
+    job, target = observed.validation_job, observed.target
+    if not request.spec.target.in_place or target is None or job is None or job.state != "Complete":
+        return observed
+    shared = f"{request.namespace}/{request.cluster}"
+    references = {each["namespace"]: {shared} for each in target.status.get("tenants", ())}
+    references[request.namespace] = {shared, request.cluster}
+    moved_at = {
+        "{namespace}/{name}".format(**item["metadata"]): epoch(source.disabled_at)
+        async for item in scan_databases()
+        for source in move_sources(item)
+        if source.cluster in references.get(item["metadata"]["namespace"], ())
+    }
+    return msgspec.structs.replace(observed, moved_at=moved_at)
 
 
 async def observe_database(

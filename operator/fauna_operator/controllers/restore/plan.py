@@ -409,7 +409,7 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     if request.database_path and (step := database.report(request, observed, job, now)):
         return step
     result = job.result(ValidationResult)
-    warnings = updated_warnings(request.status.warnings, result.warnings)
+    warnings = _warnings(request, observed, result)
     estimate = duration.after_validation(request, observed, result)
     findings: RestoreChanges = {"warnings": warnings, "estimated_duration": estimate}
     if needs_consent(request):
@@ -463,8 +463,23 @@ def _consent_offer(
     if estimate:
         terms += f" The cluster will be down for about {estimate}."
     subject = request.subject(*target.situation)
+    return awaiting_consent(subject, loss, terms, now, _warnings(request, observed, result))
+
+
+def _warnings(
+    request: RestoreRequest, observed: Observation, result: ValidationResult
+) -> tuple[str, ...]:
+    """Return the warnings of a validated restore, with the moves that it undoes at their source."""
     warnings = updated_warnings(request.status.warnings, result.warnings)
-    return awaiting_consent(subject, loss, terms, now, warnings)
+    undone = sorted(name for name, at in observed.moved_at.items() if at > result.txn_ts / 1e6)
+    if not undone:
+        return warnings
+    reopened = (
+        "moved_databases: the restore can reopen the sources of databases that have moved away. "
+        "Until the operator has disabled them again, clients with old credentials can make writes "
+        f"that never reach the new cluster (FaunaDatabase {', '.join(undone)})"
+    )
+    return updated_warnings(warnings, [reopened])
 
 
 def _await_consent(request: RestoreRequest, observed: Observation, now: float) -> Step:

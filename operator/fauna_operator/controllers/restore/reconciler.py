@@ -14,9 +14,10 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.restore.destination import ReadDestination
 from fauna_operator.controllers.restore.model import Observation, Step
 from fauna_operator.controllers.restore.observe import (
-    ScanClusters,
+    Scan,
     observe,
     observe_database,
+    observe_moves,
     observe_source,
 )
 from fauna_operator.controllers.restore.plan import plan
@@ -54,6 +55,7 @@ class RestoreReconciler(Reconciler):
 
     `scan_clusters` yields the clusters that may be the source, by default those of the restore's
     namespace. Only the cluster whose backup the restore could read affects its status.
+    `scan_databases` yields the FaunaDatabases of the same namespaces.
     """
 
     def __init__(
@@ -63,13 +65,15 @@ class RestoreReconciler(Reconciler):
         wake: WakeCallback,
         *,
         read_destination: ReadDestination | None = None,
-        scan_clusters: ScanClusters | None = None,
+        scan_clusters: Scan | None = None,
+        scan_databases: Scan | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
         self._wake = wake
         self._read_destination = read_destination
         self._scan_clusters = scan_clusters or partial(lookups.scan_clusters, self._kube, key[:1])
+        self._scan_databases = scan_databases or partial(self._kube.scan, "FaunaDatabase", key[0])
 
     async def reconcile(self) -> float | None:
         """Take the next step of the restore, and return the seconds until the next reconcile.
@@ -89,6 +93,7 @@ class RestoreReconciler(Reconciler):
             return 0.0
         observed = await observe(self._kube, request, self._policy)
         observed = await observe_source(self._scan_clusters, request, observed)
+        observed = await observe_moves(self._scan_databases, request, observed)
         if request.database_path and self._read_destination is not None:
             observed = await observe_database(self._kube, self._read_destination, request, observed)
         step = plan(request, observed, now, self._policy)

@@ -29,12 +29,13 @@ from fauna_operator.model.api.markers import (
     Range,
     Rule,
 )
-from fauna_operator.model.api.units import milliseconds, quantity
+from fauna_operator.model.api.units import epoch, milliseconds, quantity
 from fauna_operator.model.objects import Key, Object
 
 # The `mode` of the `Database` document for each value of `spec.mode`.
 MODES = {"ReadWrite": None, "ReadOnly": "read_only", "Disabled": "disabled"}
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+MOVE_SOURCES_MAX = 8  # each poll queries all of them
 _CLUSTER = f"^({_LABEL}/)?{_LABEL}$"
 
 
@@ -248,6 +249,31 @@ class DuplicatesStatus(TypedDict, total=False):
     """The number of values that more than one document had at the last count."""
 
 
+class MoveSource(msgspec.Struct, frozen=True, rename="camel"):
+    """An entry of `status.movedFrom`."""
+
+    cluster: Annotated[str, Length(max=104), Pattern(_CLUSTER)]
+    """The cluster that the database has left."""
+
+    database_id: str = msgspec.field(name="databaseID")
+    """The `global_id` of the database there."""
+
+    disabled_at: Time
+    """The exact time of the transaction that disabled it."""
+
+    def __post_init__(self) -> None:
+        epoch(self.disabled_at)  # msgspec turns its ValueError into a ValidationError
+
+
+def move_sources(resource: Object) -> tuple[MoveSource, ...]:
+    """Return `status.movedFrom` of a FaunaDatabase, or () if that is malformed."""
+    stored = (resource.get("status") or {}).get("movedFrom", ())
+    try:
+        return msgspec.convert(stored, tuple[MoveSource, ...])[-MOVE_SOURCES_MAX:]
+    except msgspec.ValidationError:
+        return ()
+
+
 class DatabaseStatus(TypedDict, total=False):
     """The observed state of the database."""
 
@@ -262,6 +288,10 @@ class DatabaseStatus(TypedDict, total=False):
     """The `global_id` of the database that this resource manages. The operator continues with
     another database of the same name only if a FaunaRestore has put it in that one's place, or
     after `spec.confirm`."""
+
+    movedFrom: Annotated[list[Object], DecodedAs(tuple[MoveSource, ...])]
+    """The last 8 clusters that the database has left. If a restore of one of them reopens the
+    former database, the operator disables that again."""
 
     schemaHeld: bool
     """True from a restore of the database until its schema matches the files. Meanwhile, every

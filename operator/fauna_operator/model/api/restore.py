@@ -362,7 +362,8 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
 
     warnings: tuple[str, ...] = ()
     """Reasons that the restored data may not be what you intend. A warning that begins with
-    `expired_documents` counts the documents whose `ttl` has passed since the restored time. A
+    `expired_documents` counts the documents whose `ttl` has passed since the restored time. One
+    that begins with `moved_databases` names the databases that have left the cluster since then. A
     quorum recovery names each member whose newer log it gives up because its state is damaged."""
 
     survivor: str = ""

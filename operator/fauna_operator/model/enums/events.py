@@ -107,6 +107,7 @@ class EventReason(StrEnum):
     DATABASE_RETAINED = "DatabaseRetained"
     SCHEMA_APPLIED = "SchemaApplied"
     SOURCE_DISABLED = "SourceDisabled"
+    SOURCE_REOPENED = "SourceReopened"
     KEY_ISSUED = "KeyIssued"
     KEY_ROLE_CHANGED = "KeyRoleChanged"
     KEY_REVOKED = "KeyRevoked"

@@ -85,3 +85,33 @@ def test_restore_in_place_warns_before_consent_and_updates_the_count(source: Man
     run(env)
 
     assert_reported(env, "Completed", GAP, FOUND)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "disabled_at", "is_reopened"),
+    [
+        (NAME, "2999-01-01T00:00:00Z", True),
+        (NAME, "1960-01-01T00:00:00Z", False),
+        (NAME, "never", False),
+        ("other", "2999-01-01T00:00:00Z", False),
+    ],
+)
+@pytest.mark.sampled(1)
+def test_restore_in_place_names_the_moved_databases_that_it_reopens(
+    cluster: str, disabled_at: str, *, is_reopened: bool
+) -> None:
+    env = new_environment(replicas=1)
+    env.confirms_restores = False
+    run(env)
+    source = {"cluster": cluster, "databaseID": "a", "disabledAt": disabled_at}
+    metadata = {"name": "shop", "namespace": NAMESPACE}
+    env.put({"kind": "FaunaDatabase", "metadata": metadata, "status": {"movedFrom": [source]}})
+
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+    offered = restore_status(env, "back")["consent"]["message"]
+    env.confirm_restore("back")
+    run(env)
+
+    assert is_reopened == (f"FaunaDatabase {NAMESPACE}/shop" in offered)
+    assert is_reopened == ("moved_databases: " in restore_status(env, "back")["message"])
