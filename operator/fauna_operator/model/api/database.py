@@ -261,16 +261,14 @@ class MoveSource(msgspec.Struct, frozen=True, rename="camel"):
     disabled_at: Time
     """The exact time of the transaction that disabled it."""
 
-    def __post_init__(self) -> None:
-        epoch(self.disabled_at)  # msgspec turns its ValueError into a ValidationError
-
 
 def move_sources(resource: Object) -> tuple[MoveSource, ...]:
-    """Return `status.movedFrom` of a FaunaDatabase, or () if that is malformed."""
+    """Return `status.movedFrom` of a FaunaDatabase, oldest first, or () if it is malformed."""
     stored = (resource.get("status") or {}).get("movedFrom", ())
     try:
-        return msgspec.convert(stored, tuple[MoveSource, ...])[-MOVE_SOURCES_MAX:]
-    except msgspec.ValidationError:
+        sources = msgspec.convert(stored, tuple[MoveSource, ...])[-MOVE_SOURCES_MAX:]
+        return tuple(sorted(sources, key=lambda each: epoch(each.disabled_at)))
+    except msgspec.ValidationError, ValueError:
         return ()
 
 
