@@ -35,6 +35,7 @@ from fauna_operator.model.role_changes import KIND
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render.backups import archive_deployment, parse_cluster, tls_secret
 from fauna_operator.render.identity import ROLE_ENTRY
+from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.writer import ResourceWriter
 from faunadb.backup.manifest import MANIFEST, Retention
@@ -498,7 +499,9 @@ class SiteOperator:
     async def _expire_backups(self, cluster: Manifest) -> None:
         site, (desired, source) = self._site, self._site.parse(cluster)
         jobs = len(site.names_of("Job"))
-        observed = await observe_archive(site, site.read_report, desired, cluster, source)
+        observed = await observe_archive(
+            site, site.read_report, desired, cluster, source, nodes=NodeCache(site)
+        )
         writer = ResourceWriter(site, DEFAULT_POLICY, cluster)
         await BackupExpiry(site).reconcile(writer, observed, site.now())
         self._expiry_due_s = site.seconds + (
