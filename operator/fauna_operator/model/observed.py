@@ -537,6 +537,14 @@ class Observed(msgspec.Struct, frozen=True):
         """Return the committed configuration, or None if it is unknown."""
         return self.leader.configuration if self.leader else None
 
+    @property
+    def member_pods(self) -> list[Pod]:
+        """The pods, without the terminating ones of removed members. On a dead node, those stay."""
+        if (configuration := self.configuration) is None:
+            return list(self.inventory.pods)
+        members = {peer.id for peer in configuration.members}
+        return [pod for pod in self.inventory.pods if not pod.deleting or pod.member_id in members]
+
     def pod(self, member_id: int) -> Pod | None:
         """Return a member's pod, or None if it has none."""
         return next((pod for pod in self.inventory.pods if pod.member_id == member_id), None)

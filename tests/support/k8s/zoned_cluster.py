@@ -18,8 +18,9 @@ import msgspec
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.errors import OperatorError
+from fauna_operator.errors import OperatorError, Unreachable
 from fauna_operator.model import MemberResponse, names
+from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.nodes import HOSTNAME_LABEL
@@ -28,11 +29,12 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.node_cache import NodeCache
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.copies import deep_copy
-from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, Directory, resource
 from support.k8s.scheduler import feasible_nodes
 
 PVC = "PersistentVolumeClaim"
 ZONE = "topology.kubernetes.io/zone"
+UNREACHABLE = "node.kubernetes.io/unreachable"
 DRIVER_NODE, DRIVER_ZONE = "topology.topolvm.io/node", "topology.ebs.csi.aws.com/zone"
 # The node label by which each StorageClass restricts its volumes.
 CLASSES = {"local": HOSTNAME_LABEL, "driver": DRIVER_NODE, "zonal": DRIVER_ZONE, "network": ""}
@@ -64,6 +66,7 @@ class ZonedEnvironment(ClusterEnvironment):
     started_at: float = field(default_factory=time.time)
     term: int = 1
     full_nodes: set[str] = field(default_factory=set)  # filled by pods that the operator cannot see
+    dead_nodes: set[str] = field(default_factory=set)
     drained_at_s: dict[int, float] = field(default_factory=dict)
     restarts: list[int] = field(default_factory=list)  # working members whose pods were deleted
     stuck: set[int] = field(default_factory=set)  # members with data that have found no node
@@ -129,6 +132,22 @@ class ZonedEnvironment(ClusterEnvironment):
             if pod["spec"].get("nodeName") == node["metadata"]["name"]:
                 del self.objects["Pod", pod["metadata"]["name"]]
 
+    def fail_node(self, node: Manifest) -> None:
+        """Stop a node. Its pods are no longer Ready, and cannot finish terminating."""
+        node["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+        node["spec"]["taints"] = [{"key": UNREACHABLE, "effect": "NoSchedule"}]
+        self.dead_nodes.add(node["metadata"]["name"])
+        for pod in self.stranded_pods():
+            pod["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+
+    def evict_stranded_pods(self) -> None:
+        """Delete the pods on dead nodes, as Kubernetes does after five minutes."""
+        for pod in self.stranded_pods():
+            self._terminate(pod)
+
+    def stranded_pods(self) -> list[Manifest]:
+        return [p for p in self.of_kind("Pod") if p["spec"].get("nodeName") in self.dead_nodes]
+
     def lose_volume(self, member_id: int) -> None:
         del (
             self.objects["Pod", f"{NAME}-{member_id}"],
@@ -190,8 +209,21 @@ class ZonedEnvironment(ClusterEnvironment):
         self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         before = self.alive()
+        stranded = [p for p in self.stranded_pods() if p is self.objects.get((kind, name))]
         await super().delete(kind, namespace, name, preconditions, force=force)
         self.restarts += before - self.alive()
+        for pod in () if force else stranded:
+            self.objects[kind, name] = self._terminate(pod)
+
+    def _terminate(self, pod: Manifest) -> Manifest:
+        pod["metadata"].setdefault("deletionTimestamp", iso(self.started_at + self.seconds))
+        return self._bump_version(pod)
+
+    def _running_directory(self, member_id: int) -> Directory:
+        pod = self.objects.get(("Pod", f"{NAME}-{member_id}"), {})
+        if pod.get("spec", {}).get("nodeName") in self.dead_nodes:
+            raise Unreachable("no route to host")
+        return super()._running_directory(member_id)
 
     async def get_status(self, address: Address) -> MemberResponse:
         began_s = self.drained_at_s.get(address.member_id)
@@ -222,8 +254,11 @@ class ZonedEnvironment(ClusterEnvironment):
         waiting = [pod for pod in self.of_kind("Pod") if not pod["spec"].get("nodeName")]
         self.rng.shuffle(waiting)
         pending = [pod for pod in waiting if not self._schedule(pod)]
+        stranded = [("Pod", pod["metadata"]["name"]) for pod in self.stranded_pods()]
+        frozen = {key: self.objects.pop(key) for key in stranded}
         with self._unscheduled(pending):
             super().run_kubelets()
+        self.objects |= frozen
         for claim in self.of_kind(PVC):
             if "volumeName" not in claim["spec"]:
                 claim["status"] = {"phase": "Pending"}

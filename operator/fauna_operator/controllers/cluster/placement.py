@@ -128,6 +128,11 @@ class Placement:
         nodes = self._volume_nodes(member_id)
         return nodes is not None and all(node.cordoned or node.out_of_service for node in nodes)
 
+    def has_node_in_reach(self, member_id: int) -> bool:
+        """Return False if the member's volume rules out every node that works and accepts pods."""
+        nodes = self._volume_nodes(member_id)
+        return nodes is None or any(node.is_schedulable for node in nodes)
+
     def cordoned_node(self, member_id: int) -> str:
         """Return the node of a local volume if that is cordoned, and otherwise ""."""
         pvc = self.observed.pvc(member_id)

@@ -92,12 +92,13 @@ def _replacement_would_not_help(view: View, member_id: int) -> bool:
     """Return whether the member is unreachable for an expected or cluster-wide reason."""
     pod = view.observed.pod(member_id)
     pvc = view.observed.pvc(member_id)
+    if pod is not None and view.lacks_working_node(pod):
+        return False
     if pvc is not None and not pvc.nonce:  # the member has never joined
         return True
     if pod is None or pod.ready:
         return pod is None
-    # a replacement would fail the same way
-    failing_on_healthy_node = bool(pod.node) and view.node_is_ready(pod)
+    # On a working node, or with a template that may be faulty, a replacement would fail too.
     rolling = view.observed.inventory.templates.good not in ("", view.desired_hash)
     rolling = rolling and not view.staging.reason  # which may last for days
-    return failing_on_healthy_node or (rolling and pod.template_hash == view.desired_hash)
+    return bool(pod.node) or (rolling and pod.template_hash == view.desired_hash)

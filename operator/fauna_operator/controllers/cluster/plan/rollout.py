@@ -62,9 +62,7 @@ def detect_failed_rollout(view: View) -> Outcome:
     if view.spec_unusable:  # reported by an earlier rule
         return NOTHING
     if view.template_failed:
-        remaining = [
-            p.name for p in view.observed.inventory.pods if p.template_hash == history.failed
-        ]
+        remaining = [p.name for p in view.observed.member_pods if p.template_hash == history.failed]
         error = (
             _template_error(view) or f"a member did not become Ready with template {history.failed}"
         )
@@ -125,7 +123,7 @@ def _blames_template(view: View, pod: Pod) -> bool:
         return False
     if unschedulable_reason(view, pod.member_id):  # a new member that has never run
         return False
-    return view.overdue(pod) and view.node_is_ready(pod) and not joining
+    return view.overdue(pod) and not view.lacks_working_node(pod) and not joining
 
 
 def protect_deleted_pvcs(view: View) -> Outcome:
@@ -162,6 +160,7 @@ def roll_out(view: View) -> Outcome:
     victim = min(
         outdated,
         key=lambda pod: (
+            not view.node_is_ready(pod),  # its pod cannot terminate
             not view.is_behind(pod),  # it may never catch up without the update
             not _has_faulty_sidecar(view, pod),
             pod.member_id == leader.member_id,

@@ -219,22 +219,15 @@ class View:
 
     @cached_property
     def outdated_pods(self) -> list[Pod]:
-        """Return the pods that need an update. A working pod may stay on a template that failed.
-
-        The pod of a removed member never returns, and on a dead node it never ends either.
-        """
+        """Return the pods that need an update. A working pod may stay on a template that failed."""
         failed = self.observed.inventory.templates.failed
 
         def is_tolerated(pod: Pod) -> bool:
             works = pod.ready or (self.is_behind(pod) and not self.overdue(pod))
             return self.template_failed and works and pod.template_hash == failed
 
-        pods = (p for p in self.observed.inventory.pods if not self._has_left(p))
+        pods = self.observed.member_pods
         return [p for p in pods if p.template_hash != self.target_hash and not is_tolerated(p)]
-
-    def _has_left(self, pod: Pod) -> bool:
-        is_known = self.observed.configuration is not None
-        return pod.deleting and is_known and pod.member_id not in self.member_ids
 
     @cached_property
     def unfit_members(self) -> list[int]:
@@ -395,6 +388,12 @@ class View:
         node = self.observed.node(pod.node)
         return node.ready if node else not (pod.node and self.observed.inventory.knows_nodes)
 
+    def lacks_working_node(self, pod: Pod) -> bool:
+        """Return whether the nodes keep a pod from running, whatever its template is."""
+        if pod.node:
+            return not self.node_is_ready(pod)
+        return not self.placement.has_node_in_reach(pod.member_id)
+
     def has_quorum_without(self, without: int, *, voters_after: int) -> bool:
         """Return whether the healthy voters other than `without` are a quorum of `voters_after`."""
         others = [peer for peer in self.configuration.voters if peer.id != without]
@@ -418,7 +417,7 @@ def _situation(view: View) -> Situation:
     observed = view.observed
     spec = view.desired.spec
     history = observed.inventory.templates
-    pods = observed.inventory.pods
+    pods = observed.member_pods
     previous = Upgrade.from_status(observed.status)
     new_pods = [pod for pod in pods if pod.template_hash == view.desired_hash]
     # The timers restart with the operator, so a failure lasts until the pod is Ready.

@@ -260,7 +260,7 @@ def _watermarks(observed: Observed, now: float) -> Internal:
 
 def _counts(desired: Desired, observed: Observed) -> ClusterStatus:
     """Return the pod and member counts. Without a leader, the last known member counts remain."""
-    pods, leader, config = observed.inventory.pods, observed.leader, observed.configuration
+    pods, leader, config = observed.member_pods, observed.leader, observed.configuration
     desired_hash = template_hash(desired)
     counts: ClusterStatus = {
         "replicas": len(pods),
