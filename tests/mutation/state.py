@@ -148,10 +148,17 @@ MUTATIONS = (
     Mutation(
         name="unique constraint is not checked",
         file="store/document_writer.py",
-        old="            check_unique(document.id, by_index, stored or {}, self.buffer)\n",
+        old="            check_unique(coll, by_index, stored or {}, self.buffer)\n",
         new="            pass\n",
         test=f"{STORE}/writes/test_unique.py::test_write_is_rejected_exactly_when_tuple_is_taken",
         fails_with="Failed",
+    ),
+    Mutation(
+        name="unique constraint admits 1.0 beside 1",
+        file="store/writes/constraints.py",
+        old="    if entry.terms:\n",
+        new="    if False:\n",
+        test="tests/unit/faunadb/fql/test_unique_numbers.py::test_write_is_refused_exactly_if_another_document_has_equal_terms",
     ),
     Mutation(
         name="unique constraint misses the query's own writes",

@@ -7,6 +7,7 @@ function bodies, defaults and signatures, stays text. Only the `fql` package com
 Note: the names and aliases of collections and functions share one namespace.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, StrEnum
 from functools import cached_property
@@ -53,6 +54,12 @@ STAGED_FILES_ID = 0
 STAGED_ID_BITS = 32
 COUNTED_TERM_LENGTH_MAX = 1024  # Of a string or bytes. Every version of a total repeats its terms.
 OTHER_TERM: Value = []  # Replaces each term of a total that is not `is_counted_term`.
+# A signature admits a type of number only if it matches. An open object or a literal can too.
+_NUMBER_SIGNATURES: Mapping[type, re.Pattern[str]] = {
+    int: re.compile(r"Int|Long|Number|Any|\.\.\.|\d"),
+    float: re.compile(r"Double|Float|Number|Any|\.\.\."),
+}
+_NUMBER_TYPES = frozenset(_NUMBER_SIGNATURES)
 _COUNTED_TERMS = frozenset({int, Long, float, bool, Date, Uuid, Ref, type(None)})
 
 
@@ -199,6 +206,13 @@ class FieldDefinition(msgspec.Struct, frozen=True):
     signature: str  # The source of a type.
     default: str | None = None  # The source of an expression.
 
+    @property
+    def number_types(self) -> frozenset[type]:
+        """At least those of `int` and `float` that its value can hold at any depth."""
+        return frozenset(
+            kind for kind, pattern in _NUMBER_SIGNATURES.items() if pattern.search(self.signature)
+        )
+
 
 class ComputedField(msgspec.Struct, frozen=True):
     name: str
@@ -244,6 +258,23 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def constraints(self) -> tuple[IndexDefinition, ...]:
         """The indexes of the unique constraints."""
         return tuple([index for index in self.indexes if index.unique])
+
+    @cached_property
+    def numeric_constraint_ids(self) -> frozenset[int]:
+        """The IDs of the constraints that can hold a Double, and so equal terms under two keys."""
+        return frozenset(
+            index.id
+            for index in self.constraints
+            if any(float in self.number_types(path) for path in index.terms)
+        )
+
+    def number_types(self, path: Path) -> frozenset[type]:
+        """Return `int` and `float`, except those that the declared type at `path` excludes."""
+        return self._number_types.get(path.parts[0], _NUMBER_TYPES)
+
+    @cached_property
+    def _number_types(self) -> Mapping[str | int, frozenset[type]]:
+        return {field.name: field.number_types for field in self.fields}
 
     @cached_property
     def staged_constraints(self) -> tuple[IndexDefinition, ...]:

@@ -15,6 +15,7 @@ assigns when it appends the log entry.
 Note: in Python, `True == 1` and `1 == 1.0`. Compare values with FQL's comparison functions.
 """
 
+import math
 import re
 from collections.abc import Sequence
 from typing import Any, Final, Self
@@ -170,6 +171,21 @@ def resolved(value: Value, time: Value) -> Value:
     if isinstance(value, list):
         return [resolved(item, time) for item in value]
     return value
+
+
+def equal_numbers(number: float) -> tuple[float, ...]:
+    """Return the storable numbers that equal `number`, with the integer first if there is one.
+
+    >>> equal_numbers(1.0), equal_numbers(0), equal_numbers(2**53 + 1), equal_numbers(2.0**63)
+    ((1, 1.0), (0, 0.0, -0.0), (9007199254740993,), (9.223372036854776e+18,))
+    """
+    if not number:
+        return 0, 0.0, -0.0
+    if math.isnan(number):
+        return math.nan, -math.nan
+    if not (number.is_integer() and LONG_MIN <= number <= LONG_MAX):
+        return (number,)
+    return (int(number), float(number)) if float(number) == number else (int(number),)
 
 
 def flattened(items: list[Value]) -> list[Value]:

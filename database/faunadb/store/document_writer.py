@@ -27,7 +27,7 @@ from faunadb.store.indexes.entries import (
 from faunadb.store.indexes.totals import increments_between
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.writes.buffer import PAIR_BYTES, Buffer, TransactionTooLarge
-from faunadb.store.writes.constraints import check_unique, other_holders
+from faunadb.store.writes.constraints import check_unique, other_holder
 from faunadb.store.writes.document_writes import WrittenDocument, encode_document
 from faunadb.store.writes.effects import Pending
 from faunadb.store.writes.increments import buffer_increments
@@ -149,8 +149,10 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
             entries = {}
             with suppress(Unindexable):  # The import has failed that constraint.
                 entries = compute_entries(context, index, document)
-            if (other := next(other_holders(document.id, entries, self.buffer), None)) is not None:
-                yield index, other
+            for prefix, entry in entries.items():
+                if (other := other_holder(self.buffer, coll, index, prefix, entry)) is not None:
+                    yield index, other
+                    break
         if (staged := coll.staged) is not None and staged.constraints:
             migrated = as_staged(staged, document, context.meter)
             yield from self.duplicates_of(msgspec.structs.replace(context, coll=staged), migrated)
@@ -208,7 +210,7 @@ class DocumentWriter(msgspec.Struct, frozen=True, eq=False):
                 by_index.append((index, found))
             entries |= found
         if by_index:
-            check_unique(document.id, by_index, stored or {}, self.buffer)
+            check_unique(coll, by_index, stored or {}, self.buffer)
         if (staged := coll.staged) is not None and staged.indexes:
             migrated = as_staged(staged, document, context.meter)
             context = msgspec.structs.replace(context, coll=staged)

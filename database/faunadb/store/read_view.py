@@ -44,6 +44,7 @@ from faunadb.store.probe import IndexProbe, full_position
 from faunadb.store.row_blocks import DocumentLookup, EntryBlock
 from faunadb.store.rows import DocumentRows, EntrySpan, IndexRows
 from faunadb.store.writes.buffer import Buffer
+from faunadb.store.writes.constraints import terms_to_look_up
 from faunadb.store.writes.effects import ReadSet
 
 LOOKUPS_BYTES_MAX = 256 * 1024  # Of the covered values that one call of `lookups` returns.
@@ -179,6 +180,14 @@ class ReadView:
     ) -> Iterator[IndexEntry]:
         """Yield the index entries with exactly these terms, in index order."""
         yield from self.index_rows(index, coll, terms, at=at).entries(coll)
+
+    def scan_constraint(
+        self, index: IndexDefinition, coll: CollectionDefinition, terms: Sequence[Value]
+    ) -> Iterator[IndexEntry]:
+        """Yield the entries of a unique constraint whose terms equal these, as 1 equals 1.0."""
+        terms = [resolved(term, Time.from_micros(self._buffer.ts)) for term in terms]
+        for equal in terms_to_look_up(self._buffer, coll, index, terms):
+            yield from self.scan_index(index, coll.id, equal)
 
     def index_rows(
         self,

@@ -37,7 +37,7 @@ def upsert(
     index, terms = _constraint(definition, to_stored(rt, key, keep_nulls=True))
 
     def holders() -> Iterator[Doc]:
-        for entry in rt.view.scan_index(index, coll, terms):
+        for entry in rt.view.scan_constraint(index, definition, terms):
             rt.charge(READ_STEPS)
             yield Doc(coll, entry.id, author=rt.context)
 

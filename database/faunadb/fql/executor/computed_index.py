@@ -79,7 +79,7 @@ class _NoReadView:
         self._reject()
 
     scan_index: Any = scan
-    rows = index_rows = totals = probe = search = _reject
+    scan_constraint = rows = index_rows = totals = probe = search = _reject
 
 
 class IndexFieldEvaluator(msgspec.Struct, frozen=True):

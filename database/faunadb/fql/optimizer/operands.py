@@ -64,7 +64,17 @@ from faunadb.fql.syntax.simple import (
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.collation import after_prefix, code_unit_key
 from faunadb.model.schema import Path, TermPattern
-from faunadb.model.values import LONG_MAX, Date, Long, Ref, Time, Uuid, Value, replace_surrogates
+from faunadb.model.values import (
+    LONG_MAX,
+    Date,
+    Long,
+    Ref,
+    Time,
+    Uuid,
+    Value,
+    equal_numbers,
+    replace_surrogates,
+)
 
 LISTED_ELEMENTS_MAX = 1000  # Of a set in a filter. Reading a larger one in advance may be wasted.
 _EXACT_DOUBLES_MAX = 2**53  # From here on, a Double is left to the predicate.
@@ -412,11 +422,6 @@ def stored_matches(value: Any) -> tuple[Value, ...]:
 
 
 def _equal_numbers(value: float) -> tuple[Value, ...]:
-    if type(value) is not float:
-        if float(value) != value:
-            return (int(value),)
-    elif not abs(value) < _EXACT_DOUBLES_MAX:  # Also NaN, which has many encodings.
+    if type(value) is float and not abs(value) < _EXACT_DOUBLES_MAX:  # Also NaN.
         return ()
-    elif not value.is_integer():
-        return (value,)
-    return (int(value), float(value)) if value else (0, 0.0, -0.0)
+    return equal_numbers(value)

@@ -432,6 +432,12 @@ class View(Protocol):
         """Yield the index entries with exactly these terms, in index order."""
         ...
 
+    def scan_constraint(
+        self, index: IndexDefinition, coll: CollectionDefinition, terms: Sequence[Value]
+    ) -> Iterator[IndexEntry]:
+        """Yield the entries of a unique constraint whose terms equal these, as 1 equals 1.0."""
+        ...
+
     def index_rows(
         self,
         index: IndexDefinition,

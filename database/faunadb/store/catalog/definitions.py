@@ -125,7 +125,9 @@ def prepare_collection(
                 staging=staging,
                 may_build=False,
             )
-    _search_constraints(buffer, doc_id, before, prepared, is_small=is_small, staging=staging)
+    _search_constraints(
+        buffer, compute, doc_id, before, prepared, is_small=is_small, staging=staging
+    )
     return prepared
 
 
@@ -143,7 +145,14 @@ def _may_compute_with_commit_time(data: Fields, all_steps: list[Value]) -> bool:
 
 
 def _search_constraints(
-    buffer: Buffer, doc_id: int, before: Fields, prepared: Fields, *, is_small: bool, staging: bool
+    buffer: Buffer,
+    compute: Compute,
+    doc_id: int,
+    before: Fields,
+    prepared: Fields,
+    *,
+    is_small: bool,
+    staging: bool,
 ) -> None:
     """Count the duplicates of a small collection in `prepared`, or queue the searches.
 
@@ -156,11 +165,13 @@ def _search_constraints(
     active = collection_definition(doc_id, before)
     enforced = {index.id for index in active.constraints}
     committed = set() if staging else {index.id for index in active.staged_constraints}
-    for index in searchable_constraints(collection_definition(doc_id, prepared)):
+    coll = collection_definition(doc_id, prepared)
+    context = IndexContext(buffer.scope, coll, compute, buffer.ts, meter_of(buffer.reader))
+    for index in searchable_constraints(coll):
         if index.id in enforced and index.duplicates == 0:
             continue
         if is_small:
-            backing[index.id]["duplicates"] = count_duplicates(buffer, index)
+            backing[index.id]["duplicates"] = count_duplicates(buffer, context, index)
             continue
         if index.id not in enforced and index.id not in committed:
             backing[index.id].pop("duplicates", None)  # A new constraint awaits its own count.

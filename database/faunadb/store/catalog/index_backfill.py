@@ -33,7 +33,7 @@ from faunadb.store.catalog.backing import (
     update_backing,
 )
 from faunadb.store.catalog.build_parts import PART_ENTRIES_MAX
-from faunadb.store.catalog.duplicates import continue_search
+from faunadb.store.catalog.duplicates import continue_search, find_constraint
 from faunadb.store.catalog.entry_source import EntrySource, id_of
 from faunadb.store.catalog.index_builds import (
     BuildPosition,
@@ -84,9 +84,8 @@ def backfill_step(
     The step always passes at least one document. The build of an index that has been dropped
     counts as complete.
     """
-    position = build_position(buffer, step.index)
-    if position.search is not None:
-        return _search_step(buffer, schema, step, position, limits)
+    if build_position(buffer, step.index).search is not None:
+        return _search_step(buffer, schema, compute, step, limits)
     if (found := _building(schema, step.index)) is None:
         end_build(buffer, schema.scope, step.index)
         return IndexStatus.COMPLETE
@@ -98,7 +97,7 @@ def backfill_step(
         reason = WAITS_FOR_SPACE if step.lacks_space else None
         update_backing(buffer, found[0].id, step.index, {"reason": reason})
         return IndexStatus.BUILDING
-    is_unique = _constraint(schema, step.index) is not None
+    is_unique = find_constraint(schema.collections.values(), step.index) is not None
     return _index_batch(buffer, compute, *found, limits, is_unique=is_unique)
 
 
@@ -108,23 +107,18 @@ def _building(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexD
     return next((owner for owner in owners if owner[1].status is IndexStatus.BUILDING), None)
 
 
-def _constraint(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexDefinition] | None:
-    """Return an active or staged unique constraint and its collection, or None if there is none."""
-    for coll in schema.collections.values():
-        for index in (*coll.constraints, *coll.staged_constraints):
-            if index.id == number:
-                return coll, index
-    return None
-
-
 def _search_step(
-    buffer: Buffer, schema: Schema, step: BuildStep, position: BuildPosition, limits: StepLimits
+    buffer: Buffer, schema: Schema, compute: Compute, step: BuildStep, limits: StepLimits
 ) -> IndexStatus:
     """Continue a search. One that has failed, or whose constraint is gone, ends without a count."""
+    position = build_position(buffer, step.index)
     assert position.search is not None
-    if not step.failure and (constraint := _constraint(schema, step.index)):
+    if not step.failure and (
+        constraint := find_constraint(schema.collections.values(), step.index)
+    ):
         coll, index = constraint
-        result = continue_search(buffer, index, position.search, limits.is_late)
+        context = IndexContext(buffer.scope, coll, compute, buffer.ts)
+        result = continue_search(buffer, context, index, position.search, limits.is_late)
         if isinstance(result, SearchPosition):
             save_build_position(buffer, index.id, msgspec.structs.replace(position, search=result))
             return IndexStatus.BUILDING

@@ -53,7 +53,10 @@ class PendingBuild(NamedTuple):
 
 
 class SearchPosition(msgspec.Struct, frozen=True):
-    """The progress of a search for duplicates. The prefixes are empty before its first step."""
+    """The progress of a search for duplicates. The prefixes are empty before its first step.
+
+    While it reads the documents, `entry` is the end of the index and `holder` the next document.
+    """
 
     entry: bytes = b""  # The prefix at which it continues.
     holder: bytes = b""  # The prefix of the first live entry of the last value that it has seen.

@@ -123,7 +123,7 @@ class _Check:
         self._context = replace(self._context, now_us=self._buffer.ts)
         position = self._add_documents(CheckPosition())
         if position.phase == "entries" and self._subtract_entries(position) is None:
-            update_backing(self._buffer, self._coll, self._index.id, _CHECKED)
+            self._pass()
             return None
         update_backing(self._buffer, self._coll, self._index.id, {"checked_at": TRANSACTION_TIME})
         return CheckPosition()
@@ -135,7 +135,7 @@ class _Check:
             case "entries":
                 following = self._subtract_entries(position)
                 if following is None:
-                    update_backing(self._buffer, self._coll, self._index.id, _CHECKED)
+                    self._pass()
                 elif following.phase == "rewrite" and self._index.is_aggregate:
                     _rebuild(self._buffer, self._coll, self._index)
                     return None
@@ -147,6 +147,13 @@ class _Check:
                 )
                 return CheckPosition("sweep") if place is None else replace(position, place=place)
         return self._sweep(position)
+
+    def _pass(self) -> None:
+        """Record that the index is right. Its count of duplicates may still lack equal numbers."""
+        update_backing(self._buffer, self._coll, self._index.id, _CHECKED)
+        coll = self._context.coll
+        if self._index.id in (coll.declared or coll).numeric_constraint_ids:
+            queue_search(self._buffer, self._index)
 
     def _add_documents(self, position: CheckPosition) -> CheckPosition:
         context = self._context

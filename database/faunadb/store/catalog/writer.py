@@ -11,6 +11,7 @@ cycle that would keep the buffer alive until the next garbage collection.
 
 from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import starmap
 from typing import Protocol, Self
 
 from faunadb.errors import QueryError
@@ -31,14 +32,19 @@ from faunadb.model.value_codec import encode_value
 from faunadb.model.values import Fields, Time, Value, nested_values
 from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
-from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
-from faunadb.store.catalog.duplicates import duplicate_holders
+from faunadb.store.catalog.definitions import (
+    free_definition_id,
+    prepare_collection,
+    stored_collections,
+)
+from faunadb.store.catalog.duplicates import duplicate_holders, find_constraint
 from faunadb.store.catalog.index_backfill import StepLimits, backfill_step
 from faunadb.store.catalog.index_builds import CHECK, BuildStep, build_position, end_build
 from faunadb.store.catalog.index_check import check_step
 from faunadb.store.catalog.staging import discard_staged, staged_version
-from faunadb.store.indexes.entries import Compute, Entry
+from faunadb.store.indexes.entries import Compute, Entry, IndexContext
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.meter import meter_of
 from faunadb.store.schema import (
     SCHEMA_BYTES_MAX,
     STAGED_SCHEMA_BYTES_MAX,
@@ -238,7 +244,15 @@ class CatalogWriter[ViewT: DocumentView]:
 
     def duplicate_holders(self, index: IndexDefinition) -> Iterator[list[int]]:
         """Yield the IDs of the documents that share a value. A large index is read only in part."""
-        return duplicate_holders(self._buffer, index)
+        buffer = self._buffer
+        found = find_constraint(
+            starmap(collection_definition, stored_collections(buffer)), index.id
+        )
+        assert found is not None, "the constraint is stored or buffered"
+        context = IndexContext(
+            buffer.scope, found[0], self._compute, buffer.ts, meter_of(buffer.reader)
+        )
+        return duplicate_holders(buffer, context, index)
 
     def advance_index_build(self, step: BuildStep, limits: StepLimits) -> tuple[ViewT, IndexStatus]:
         """Run a step of an index build in any database. See `backfill_step`.

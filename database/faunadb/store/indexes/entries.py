@@ -36,9 +36,10 @@ from faunadb.model.schema import (
     are_all_null,
 )
 from faunadb.model.value_codec import encode_value
-from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened
+from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened, resolved
 from faunadb.store.indexes import text
 from faunadb.store.indexes.deferred import DeferredKey, deferred_key
+from faunadb.store.indexes.equal_terms import MAY_HOLD_NUMBERS
 from faunadb.store.indexes.marks import is_irregular
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.key_encoding import (
@@ -67,13 +68,15 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     """An encoded version to write. `deferred` is set if its key prefix is provisional.
 
     `is_unlisted` is set for a mark and for an entry whose terms are all null. If `growth_bytes` is
-    set, `raw` is an increment (`totals.py`), and its total can be larger by that much.
+    set, `raw` is an increment (`totals.py`), and its total can be larger by that much. `terms` is
+    set in a unique constraint if equal terms may have another key (`equal_terms.py`).
     """
 
     raw: bytes
     deferred: DeferredKey | None
     is_unlisted: bool = False
     growth_bytes: int = 0
+    terms: Sequence[Value] = ()
 
 
 _ENTRY_WITHOUT_VALUES = Entry(NO_VALUES, None)
@@ -178,6 +181,8 @@ def entries_for(
         if is_short and len(encoded) <= INDEX_KEY_BYTES_MAX:
             context.meter.charge_decoding(encoded)
             head = keys.terms_prefix(context.scope, index.id, terms, encoded)
+            if index.unique and _may_have_equal_keys(context, index, terms):
+                return {keys.entry_prefix(head, b"", doc_id): Entry(NO_VALUES, None, terms=terms)}
             if not values:
                 return {keys.entry_prefix(head, b"", doc_id): _ENTRY_WITHOUT_VALUES}
             context.meter.charge_sorting(values)
@@ -240,6 +245,7 @@ def _combined_entries(
             continue  # The planner does not use the indexes of system collections.
         encoded = encode_value([*term])
         head = keys.terms_prefix(context.scope, index.id, term, encoded)
+        kept = term if index.unique and _may_have_equal_keys(context, index, term) else ()
         for value in values:
             raw = encode_version(value, ttl)
             if len(raw) > INDEX_KEY_BYTES_MAX or len(encoded) > INDEX_KEY_BYTES_MAX:
@@ -262,6 +268,7 @@ def _combined_entries(
                         head, [*term], columns, index.descending, doc_id, is_copy=is_copy
                     )
                     prefix = deferred.prefix_at(context.now_us)
+                    kept = [resolved(one, Time.from_micros(context.now_us)) for one in kept]
                 else:
                     if position is None:
                         position = keys.values_key(columns, index.descending) if columns else b""
@@ -269,8 +276,15 @@ def _combined_entries(
                     start = keys.copy_prefix(head) if is_copy else head
                     prefix = keys.entry_prefix(start, position, doc_id)
                 if prefix not in found:
-                    found[prefix] = Entry(raw, deferred, is_unlisted)
+                    found[prefix] = Entry(raw, deferred, is_unlisted, 0, kept)
     return found
+
+
+def _may_have_equal_keys(
+    context: IndexContext, index: IndexDefinition, terms: Sequence[Value]
+) -> bool:
+    is_numeric = not MAY_HOLD_NUMBERS.isdisjoint(map(type, terms))
+    return is_numeric and index.id in context.coll.numeric_constraint_ids
 
 
 def combinations(

@@ -56,7 +56,7 @@ def with_final_entries(
         buffer.growth_bytes += sum([growth_bytes for _, _, growth_bytes in part])
         buffer.write([(key, Entry(raw, None, growth_bytes=growth)) for key, raw, growth in part])
         yield
-    unchecked: list[tuple[int, CollectionDefinition, IndexDefinition, bytes]] = []
+    unchecked: list[tuple[CollectionDefinition, IndexDefinition, bytes]] = []
     for document in pending.documents:
         buffer.reader = tip()
         active = schema.collections[document.coll]
@@ -69,15 +69,15 @@ def with_final_entries(
             # The query has checked its provisional entries, and those checks are in its read set.
             checked = set(document.provisional)
             unchecked += [
-                (document.doc_id, coll, index, prefix)
+                (coll, index, prefix)
                 for prefix, entry in entries.items()
                 if prefix not in checked and not entry.is_unlisted
             ]
         yield
-    for doc_id, coll, index, prefix in unchecked:
+    for coll, index, prefix in unchecked:
         on_index(coll, index)
         buffer.reader = tip()
-        check_unique(doc_id, [(index, {prefix: buffer.own[prefix]})], {}, buffer)
+        check_unique(coll, [(index, {prefix: buffer.own[prefix]})], {}, buffer)
         yield
     return (yield from _with_writes(effects, buffer))
 

@@ -275,6 +275,35 @@ def test_unique_value_is_checked_at_the_commit(
 
 
 @pytest.mark.parametrize("place", LATE_PLACES)
+@pytest.mark.parametrize(("number", "status"), [("1.0", 400), ("2.0", 200)])
+def test_equal_number_is_refused_at_the_commit(place: str, number: str, status: int) -> None:
+    world = World('constraints: [{unique: ["c", "n"]}]', c=OPEN)
+    world.data("E.create({n: 1, t: 1, from: 0}).id")
+
+    assert status == world.write(f"E.create({{n: {number}, {OPENING}}}).id", place).http_status
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_equal_numbers_beside_the_transaction_time_are_refused(place: str) -> None:
+    world = World('constraints: [{unique: ["t", "n"]}]')
+
+    text = "[1, 1.0].forEach(n => E.create({n: n, t: TransactionTime()}))"
+
+    assert "constraint_failure" == code(world.write(text, place))
+
+
+def test_concurrent_writes_of_equal_numbers_conflict() -> None:
+    world = World('constraints: [{unique: ["m", "n"]}]')
+    outcomes = world.start("E.create({m: 1.0, n: 2}).id", "paused")
+
+    world.data("E.create({m: 1, n: 2.0}).id")
+    world.cluster.pump()
+
+    assert 1 == world.data("E.all().count()")
+    assert 1 == len(outcomes)
+
+
+@pytest.mark.parametrize("place", LATE_PLACES)
 def test_entry_that_changes_only_at_the_commit_is_replaced(place: str) -> None:
     world = World(BY_C, c=OPEN)
     world.data("E.create({id: 1, t: 0, from: 1}).id")

@@ -23,6 +23,7 @@ def ids(importer, folder, *arguments):
     ("members", "first", "second"),
     [
         ("unique [.n]", {"n": "x"}, {"n": "x"}),
+        ("unique [.n]", {"n": {"@int": "1"}}, {"n": {"@double": "1.0"}}),
         ("unique [.a.b, .c]", {"a": {"b": "x"}}, {"a": {"b": "x"}}),
         ("unique [mva(.n)]", {"n": ["x", "y"]}, {"n": ["y", "z"]}),
         ("compute low = d => d.n.toLowerCase()\n unique [.low]", {"n": "X"}, {"n": "x"}),

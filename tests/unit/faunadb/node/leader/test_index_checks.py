@@ -11,11 +11,14 @@ import pytest
 
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.executor import computed_index
+from faunadb.model.schema import ROOT
 from faunadb.node.leader import index_builder, index_watch, leadership
 from faunadb.node.member import TICK_S
 from faunadb.store.catalog import definitions, index_backfill, index_check, writer
 from faunadb.store.history import mvcc_gc
+from faunadb.store.indexes import entries
 from faunadb.store.keyspace import keys
+from faunadb.store.schema import SchemaCache
 from support.effort import seeds
 from support.node import Cluster
 
@@ -101,6 +104,23 @@ def assert_answers(leader, numbers):
             f" T.byKey({n}).count(), T.byKey({n}).sum(.n)]"
         )
     assert sorted(numbers.values()) == leader.data("T.sorted().toArray().map(.n)")
+
+
+@pytest.mark.parametrize("visited_max", [7, 1000])
+def test_check_counts_the_equal_numbers_that_an_earlier_release_has_admitted(
+    monkeypatch, visited_max
+):
+    monkeypatch.setattr(index_check, "STEP_VISITED_MAX", visited_max)
+    with monkeypatch.context() as patch:
+        patch.setattr(entries, "MAY_HOLD_NUMBERS", frozenset())
+        leader = filled(extra="T.create({ n: 0, code: 1.0 }).id")
+
+    checked(leader)
+
+    leader.state.flush()
+    with leader.kv.read() as reader:
+        schema = SchemaCache().at(reader, ROOT, leader.state.last_ts)
+    assert [1] == [index.duplicates for index in schema.names["T"].constraints]
 
 
 def test_index_that_is_right_keeps_its_entries_history_and_cursors():
