@@ -24,6 +24,10 @@ SHARED = (
 )
 WITHDRAWAL = "tests/unit/faunadb/api/auth/test_withdrawal.py"
 ROOT_SECRETS = "tests/unit/faunadb/server/test_root_secrets.py"
+COMPLETE_HISTORY = (
+    "tests/unit/faunadb/node/query/test_event_history.py"
+    "::test_events_are_those_of_a_complete_history_up_to_an_error"
+)
 
 MUTATIONS = (
     Mutation(
@@ -236,8 +240,22 @@ MUTATIONS = (
     Mutation(
         name="event is judged by privileges that were granted later",
         file="node/query/feeds.py",
-        old="elif change.ts <= feed.context.roles_since_us:",
+        old="elif change.ts <= context.roles_since_us:",
         new="elif False:",
         test=LATER,
+    ),
+    Mutation(
+        name="event trusts a scan of a collection without history",
+        file="node/query/event_history.py",
+        old="(*not_found, *(start for start, _ in reads.ranges))",
+        new="not_found",
+        test=COMPLETE_HISTORY,
+    ),
+    Mutation(
+        name="feed omits the events of roles that are no longer known",
+        file="node/query/feeds.py",
+        old="return short_before or short_after",
+        new="return None",
+        test=COMPLETE_HISTORY,
     ),
 )

@@ -61,10 +61,12 @@ class ReadView:
       Data at a later time can still change.
 
     The owner of a view of the applied state may set `cache`. `ancestors` name the tenant for it.
+    If the owner sets `earliest_reads`, it gets the earliest past time read in each collection.
     """
 
     cache: CacheSource | None = None
     ancestors: tuple[Document, ...] = ()
+    earliest_reads: dict[int, int] | None = None
 
     def __init__(
         self, buffer: Buffer, schema: Schema, computer: ComputeFactory, complete_through_us: int
@@ -414,6 +416,8 @@ class ReadView:
             if definition is None
             else collection_horizon(definition, now),
         )
+        if self.earliest_reads is not None:
+            self.earliest_reads[coll] = min(at, self.earliest_reads.get(coll, at))
         return at
 
     def _index_context(self, coll: CollectionDefinition, past: int | None = None) -> IndexContext:

@@ -32,7 +32,7 @@ from faunadb.fql.runtime.context import Context
 from faunadb.fql.runtime.state import READ, Compiler, Runtime
 from faunadb.fql.runtime.values import Doc
 from faunadb.fql.runtime.view import View
-from faunadb.model.schema import CollectionDefinition, Document, SystemCollection
+from faunadb.model.schema import CollectionDefinition, Document, Schema, SystemCollection
 from faunadb.model.values import Ref
 from faunadb.unicode import masked
 
@@ -168,6 +168,20 @@ def _member_roles(rt: Runtime, owner: Ref) -> tuple[str, ...]:
                 roles.append(role)
                 break
     return tuple(roles)
+
+
+def unconditional_roles(schema: Schema, coll: int) -> tuple[str, ...]:
+    """Return the names of the roles that every document of a collection is a member of."""
+    definition = schema.collections.get(coll)
+    names = set() if definition is None else {definition.name, definition.alias} - {None}
+    return tuple(
+        role
+        for role, fields in sorted(schema.roles.items())
+        if any(
+            member.get("resource") in names and member.get("predicate") is None
+            for member in as_object_list(fields.get("membership"))
+        )
+    )
 
 
 def _membership_holds(rt: Runtime, predicate: object, document: Document) -> bool:

@@ -1,58 +1,26 @@
-"""The search for collections whose history is too short for an event that depends on them.
+"""The search for reads of an event that may have missed versions, because their history is gone.
 
 A role's predicate, a filter or a projection can read other documents at the time of an event. If
-their collection keeps less history than the event's, that read may miss versions. Such an event is
-therefore computed again with the oldest retained versions of such collections, and is accepted if
-both agree. Both computations have the caller's privileges, so a difference reveals no hidden
-document.
-
-Note: both can be wrong alike, if a document has been deleted or no longer matches a condition.
+their collection keeps less history than the event's, the garbage collector may have removed the
+versions of that time. It removes the oldest versions of a key first, so a lookup that finds a
+version is exact. A lookup that finds none proves nothing, and neither does a scan, because a
+deleted document or entry leaves no trace.
 """
 
-from collections.abc import Iterable
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from faunadb.errors import QueryError
+from faunadb.fql.runtime.authorization import SYSTEM_NAMES
 from faunadb.model.schema import Schema
 from faunadb.model.times import format_micros
-from faunadb.store.horizon import collection_horizon
-from faunadb.store.keyspace import keys
+from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_horizon
+from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.transaction import QueryView
 
-# The reading methods of a view, and the position of the collection among their arguments.
-_COLLECTION_ARGUMENT = {
-    **dict.fromkeys(("get", "documents", "scan", "rows"), 0),
-    **dict.fromkeys(("scan_index", "index_rows", "lookups", "totals", "probe", "search"), 1),
-}
 
-
-class RetainedView:
-    """A `View` of the time `ts` that reads a collection at its horizon if that is later."""
-
-    def __init__(self, view: QueryView, ts: int, now_us: int) -> None:
-        self._base = view.at(ts)
-        self._views = {ts: self._base}
-        self._now_us = now_us
-
-    @property
-    def bytes_read(self) -> int:
-        return sum(view.bytes_read for view in self._views.values())
-
-    def __getattr__(self, name: str) -> Any:
-        if (position := _COLLECTION_ARGUMENT.get(name)) is None:
-            return getattr(self._base, name)
-
-        def read(*args: Any, **options: Any) -> Any:
-            return getattr(self._view_of(args[position]), name)(*args, **options)
-
-        return read
-
-    def _view_of(self, number: int) -> QueryView:
-        coll = self._base.schema.collections.get(number)
-        ts = max(self._base.snapshot_ts, collection_horizon(coll, self._now_us) if coll else 0)
-        if ts not in self._views:
-            self._views[ts] = self._base.at(ts)
-        return self._views[ts]
+class MissingHistory(QueryError):
+    """An event cannot be computed, so its feed cannot continue."""
 
 
 class ShortHistory(NamedTuple):
@@ -61,27 +29,62 @@ class ShortHistory(NamedTuple):
     horizon_us: int
     name: str
 
-    def error(self) -> QueryError:
-        """Return the error for an event that differs without the older versions."""
-        return QueryError(
+    def error(self) -> MissingHistory:
+        """Return the error for an event that needs the older versions."""
+        remedy = (
+            f" To prevent this, give `{self.name}` the `history_days` of the source's collection."
+        )
+        return MissingHistory(
             "invalid_stream_start_time",
             f"An event depends on `{self.name}`, which has no history before "
-            f"{format_micros(self.horizon_us)}. Read the set again with a new event source. To "
-            f"prevent this, give `{self.name}` the `history_days` of the source's collection.",
+            f"{format_micros(self.horizon_us)}. Read the set again with a new event source."
+            + ("" if self.name in SYSTEM_NAMES.values() else remedy),
         )
 
 
-def shortest_history(
-    views: Iterable[QueryView], schema: Schema, ts: int, now_us: int
-) -> ShortHistory | None:
-    """Of the collections that `views` have read, return the one that lacks most history at `ts`."""
-    read = set[bytes]()
-    for reads in (view.reads() for view in views):
-        read.update(reads.points, (start for start, _ in reads.ranges))
-    numbers = {keys.key_owner(key)[1] for key in read if key[:1] in (keys.DOCUMENTS, keys.INDEXES)}
-    found = (
-        ShortHistory(collection_horizon(coll, now_us), coll.name)
-        for coll in schema.collections.values()
-        if coll.id in numbers or any(index.id in numbers for index in coll.backing_indexes)
-    )
-    return max((one for one in found if one.horizon_us > ts), default=None)
+def watched(view: QueryView) -> QueryView:
+    """Prepare a new view for `missing_history`, and return it."""
+    view.earliest_reads = {}
+    return view
+
+
+def missing_history(views: Iterable[QueryView], present: QueryView) -> ShortHistory | None:
+    """Return the shortest history that a read of the `watched` views may lack, or None."""
+    now_us = present.snapshot_ts
+    found = []
+    for view in views:
+        if reads := [*_uncertain_reads(view, now_us)]:
+            histories = _histories(present.schema, now_us)
+            # The view before an event at the horizon is one microsecond older.
+            found += [
+                histories[number]
+                for number, ts in reads
+                if number in histories and ts < histories[number].horizon_us - 1
+            ]
+    return max(found, default=None)
+
+
+def _uncertain_reads(view: QueryView, now_us: int) -> Iterator[tuple[int, int]]:
+    """Yield the collection or index, and the time, of each read that needs a complete history."""
+    assert view.earliest_reads is not None
+    yield from view.earliest_reads.items()
+    ts = view.snapshot_ts
+    if ts >= now_us - HISTORY_MIN_US:
+        return
+    reads = view.reads()
+    not_found = (key for key in reads.points if mvcc.newest(view.reader, key, ts) is None)
+    for key in (*not_found, *(start for start, _ in reads.ranges)):
+        if key[:1] in (keys.DOCUMENTS, keys.INDEXES):
+            yield keys.key_owner(key)[1], ts
+
+
+def _histories(schema: Schema, now_us: int) -> dict[int, ShortHistory]:
+    """Return the history of each collection, by its own ID and by those of its indexes."""
+    found = {
+        int(number): ShortHistory(system_horizon(number, now_us), name)
+        for number, name in SYSTEM_NAMES.items()
+    }
+    for coll in schema.collections.values():
+        history = ShortHistory(collection_horizon(coll, now_us), coll.name)
+        found |= dict.fromkeys([coll.id, *(index.id for index in coll.backing_indexes)], history)
+    return found

@@ -7,7 +7,8 @@ the changes that its subscription received, or that it has requested as a `Chang
 serves the conditions of the source, only the history of the documents that it finds is read.
 
 A page ends when it reaches its event count, size or time limit, or after an error. Its cursor
-points after the last change processed, even if that change failed.
+points after the last change processed, even if that change failed. If history is missing, the
+feed cannot continue, and the cursor stays at the last event.
 
 An event from before its source was issued shows past versions, so it requires `history_read`. A
 later event requires the privileges that the caller had at its time (`past_roles.py`). For a caller
@@ -18,7 +19,6 @@ filters out also take time to process.
 """
 
 from collections.abc import Callable
-from typing import cast
 
 import msgspec
 
@@ -57,7 +57,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.times import format_micros, format_time
 from faunadb.model.values import Time, resolved
-from faunadb.node.query.event_history import RetainedView, shortest_history
+from faunadb.node.query.event_history import MissingHistory, ShortHistory, missing_history, watched
 from faunadb.node.query.past_roles import PastRoles
 from faunadb.node.query.role_indexes import check_role_indexes, is_older_than_index
 from faunadb.node.query.routes import earliest, jwt_expiry_us
@@ -191,7 +191,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         )
     is_live = request.changes is not None and not request.is_replay
     past_roles = PastRoles(feed.view, feed.caller, token.privileges, is_live=is_live)
-    if is_opening and not may_list_history(rt, parts.coll):
+    if is_opening and past_roles.is_foreign and not may_list_history(rt, parts.coll):
         _check_roles_are_known(rt, past_roles, position.ts, noun)
     # A stream's requests for a status or for a route have no events to lose.
     if feed.context.roles and request.changes != () and not request.plans_route:
@@ -259,8 +259,8 @@ def _planner(request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -
 
 def _check_roles_are_known(rt: Runtime, past_roles: PastRoles, ts: int, noun: str) -> None:
     """Raise `InvalidRequest` rather than omit events that the caller may have been able to read."""
-    past, is_reliable = past_roles.at(rt, ts)
-    if past and not is_reliable and not set(rt.caller.roles) <= set(past.privileges.roles):
+    past, short = past_roles.at(rt, ts)
+    if past and short and not set(rt.caller.roles) <= set(past.privileges.roles):
         raise InvalidRequest(
             f"Error evaluating provided {noun}, another secret created it, and the roles of this "
             f"secret at {format_micros(ts)} are no longer known. Start at a later time, create "
@@ -304,6 +304,7 @@ class _Page:
         self._feed = feed
         self._source = source
         self._position = source.position
+        self._last_event = source.position
         self._events: list[bytes] = []
         self._bytes = 0
         self._reads = 0
@@ -321,15 +322,8 @@ class _Page:
     def fill(self) -> None:
         """Process changes in order until the page is full or none are left."""
         horizon = collection_horizon(self._collection(), self._feed.ts)
-        if self._request.changes is None and self._position.ts < horizon:
-            text = (
-                f"Stream start time {format_micros(self._position.ts)} is too far in the past. "
-                "Recreate the stream and try again."
-            )
-            self._add_error(QueryError("invalid_stream_start_time", text), horizon)
-            return
-        if self._request.changes and Change(*self._request.changes[0]).ts <= horizon:
-            self._add_error(QueryError(*OVERFLOW), horizon)  # Its versions may have been removed.
+        if (expired := self._expiry_error(horizon)) is not None:
+            self._add_error(expired, horizon)
             return
         self._check_index_has_history()
         complete = False
@@ -341,6 +335,10 @@ class _Page:
                     return
                 try:
                     self._process_change(change)
+                except MissingHistory as error:
+                    self._add_error(error, change.ts)
+                    self._position = self._last_event  # The change may be of a hidden document.
+                    return
                 except QueryError as error:
                     self._add_error(error, change.ts)
                     self._position = change.position
@@ -376,6 +374,19 @@ class _Page:
             if self._exact_stats
             else _stats(0, 0, 0),
         )
+
+    def _expiry_error(self, horizon: int) -> QueryError | None:
+        """Return the error for a page that begins before the history of its collection."""
+        changes = self._request.changes
+        if changes is None and self._position.ts < horizon:
+            return QueryError(
+                "invalid_stream_start_time",
+                f"Stream start time {format_micros(self._position.ts)} is too far in the past. "
+                "Recreate the stream and try again.",
+            )
+        if changes and Change(*changes[0]).ts <= horizon:
+            return QueryError(*OVERFLOW)  # Its versions may have been removed.
+        return None
 
     def _check_index_has_history(self) -> None:
         """Raise `InvalidRequest` rather than omit the events from before the source's index."""
@@ -491,20 +502,13 @@ class _Page:
         views = feed.view.at(change.ts - 1), feed.view.at(change.ts)
         before, after = map(self._runtime, views)
         try:
-            if change.ts <= self._source.issued_us:
-                before.past_snapshot = ReadTime(change.ts, feed.context)
-                after.past_snapshot = before.past_snapshot
-            elif change.ts <= feed.context.roles_since_us:
-                before.past, _ = self._source.past_roles.at(before, change.ts - 1)
-                after.past, _ = self._source.past_roles.at(after, change.ts)
+            short = self._set_privileges(change, before, after)
             coll = self._source.parts.coll
             versions = changed_versions(coll, change.doc_id, before, after, self._in_base_set)
-            try:
-                event = self._event(change, versions, before, after)
-            except QueryError:
-                self._check_history(change, versions, _FAILED, before, after)
-                raise
-            self._check_history(change, versions, event, before, after)
+            event = self._outcome(change, versions, before, after)
+            # Unknown roles cannot matter if the fewest and the most possible ones agree.
+            if short and event != self._with_present_roles(change, versions, before, after):
+                raise short.error()
         except RecursionError:
             if not feed.budget.deep:
                 raise OverBudget("stack") from None
@@ -524,6 +528,19 @@ class _Page:
             cost = (steps, reads, bytes_read) if self._exact_stats else (0, 0, 0)
             self._add(*event, _stats(*cost))
 
+    def _set_privileges(
+        self, change: Change, before: Runtime, after: Runtime
+    ) -> ShortHistory | None:
+        """Give both runtimes the privileges for a change. Return the history that those lack."""
+        context = self._feed.context
+        if change.ts <= self._source.issued_us:
+            before.past_snapshot = after.past_snapshot = ReadTime(change.ts, context)
+        elif change.ts <= context.roles_since_us:
+            before.past, short_before = self._source.past_roles.at(before, change.ts - 1)
+            after.past, short_after = self._source.past_roles.at(after, change.ts)
+            return short_before or short_after
+        return None
+
     def _event(
         self, change: Change, versions: Versions, before: Runtime, after: Runtime
     ) -> tuple[EventType, bytes] | None:
@@ -533,39 +550,44 @@ class _Page:
         data = encode_result(event.data, Format.TAGGED)
         return event.kind, fill_transaction_time(data, change.ts)
 
-    def _check_history(
-        self, change: Change, versions: Versions, outcome: object, before: Runtime, after: Runtime
-    ) -> None:
-        """Raise `QueryError` if `outcome` may be wrong, because it needs history that is gone."""
-        feed = self._feed
-        if change.ts >= feed.ts - HISTORY_MIN_US:
-            return
+    def _outcome(
+        self, change: Change, versions: Versions, before: Runtime, after: Runtime
+    ) -> tuple[EventType, bytes] | None:
+        """Return `_event`. Raises `MissingHistory` if its result or error may be wrong."""
+        try:
+            event = self._event(change, versions, before, after)
+        except QueryError:
+            self._check_history(before, after)
+            raise
+        self._check_history(before, after)
+        return event
+
+    def _check_history(self, before: Runtime, after: Runtime) -> None:
+        if after.view.snapshot_ts < self._feed.ts - HISTORY_MIN_US:
+            after.charge(len(self._feed.schema.collections) >> 3)
         pasts = [rt.past.runtime for rt in (before, after) if rt.past]
         views = [rt.view for rt in (before, after, *pasts) if isinstance(rt.view, QueryView)]
-        after.charge(len(feed.schema.collections) >> 3)
-        if (short := shortest_history(views, feed.schema, change.ts, feed.ts)) is None:
-            return
-        old = self._retained(before)
-        new = self._retained(after)
+        if (short := missing_history(views, self._feed.view)) is not None:
+            raise short.error()
+
+    def _with_present_roles(
+        self, change: Change, versions: Versions, before: Runtime, after: Runtime
+    ) -> object:
+        """Return `_outcome` as if the caller had always had its present roles, or `_FAILED`."""
+        old, new = (
+            self._runtime(self._feed.view.at(rt.view.snapshot_ts)) for rt in (before, after)
+        )
+        for copy, rt in ((old, before), (new, after)):
+            copy.steps_left = rt.steps_left
+            copy.epoch += 1 << 31  # A captured document must be read again.
         try:
-            is_same = outcome == self._event(change, versions, old, new)
+            return self._outcome(change, versions, old, new)
         except QueryError:
-            is_same = outcome is _FAILED
+            return _FAILED  # The error could quote a version that the caller could not read.
         finally:
             del old.planner, new.planner
             before.steps_left = old.steps_left
             after.steps_left = new.steps_left
-        if not is_same:
-            raise short.error()
-
-    def _retained(self, rt: Runtime) -> Runtime:
-        """Return a runtime like `rt` that reads the oldest retained versions, if they are later."""
-        view = RetainedView(self._feed.view, rt.view.snapshot_ts, self._feed.ts)
-        retained = self._runtime(cast("QueryView", view))
-        retained.past_snapshot = rt.past_snapshot
-        retained.steps_left = rt.steps_left
-        retained.epoch += 1 << 31  # A captured document must be read again.
-        return retained
 
     def _add(self, kind: EventType, data: bytes, stats: bytes) -> None:
         encoded = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
@@ -576,6 +598,7 @@ class _Page:
             stats,
         )
         self._events.append(encoded)
+        self._last_event = self._position
         self._bytes += len(encoded)
 
     def _add_error(self, error: QueryError, ts: int) -> None:
@@ -586,7 +609,7 @@ class _Page:
     def _runtime(self, view: QueryView) -> Runtime:
         feed = self._feed
         left = feed.budget.steps_max - feed.budget.spent
-        rt = Runtime(view, feed.context, self._compiler, left, IndexPlanner())
+        rt = Runtime(watched(view), feed.context, self._compiler, left, IndexPlanner())
         # A captured document caches a version for one epoch, so each time has its own epochs.
         rt.epoch = view.snapshot_ts << 32
         rt.effect_limit = READ

@@ -4,23 +4,21 @@ An event source stays valid while roles change, so each event is also judged by 
 its own time (safety rule 31 in `docs/internals/safety.md`). They are evaluated again from the
 history of the schema, the key or the identity document.
 
-That history can be shorter than the history of the events. Where it is missing, a caller keeps the
-privileges with which it created the event source. It gets none from another caller's event source.
+That history can be shorter than the history of the events. Where it is missing, the creator of the
+event source keeps its key's role or the memberships without a predicate. Another caller has none.
 """
-
-from typing import Any
 
 from msgspec.structs import replace
 
-from faunadb.fql.auth.authenticate import roles_in
+from faunadb.fql.auth.authenticate import roles_in, unconditional_roles
 from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, Privileges
 from faunadb.fql.runtime.state import Past, Runtime
-from faunadb.model.schema import Document, IndexDefinition, SystemCollection
+from faunadb.model.schema import Document, SystemCollection
 from faunadb.node.query.caller_cache import WatchedView
+from faunadb.node.query.event_history import ShortHistory, missing_history, watched
 from faunadb.node.requests import Caller
-from faunadb.store.horizon import collection_horizon, system_horizon
 from faunadb.store.transaction import QueryView
 
 
@@ -65,89 +63,60 @@ class PastRoles:
         self._is_live = is_live
         self._schema = present.schema  # The last one that was loaded.
 
-    def at(self, rt: Runtime, ts: int) -> tuple[Past | None, bool]:
-        """Return the value of `rt.past` for the time `ts`, and whether it is reliable.
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another caller has created the event source."""
+        return self._issued is None
 
-        The value is None if the caller had its current privileges. Raises `OverBudget`.
+    def at(self, rt: Runtime, ts: int) -> tuple[Past | None, ShortHistory | None]:
+        """Return the value of `rt.past` for the time `ts`, and the history that it lacks.
+
+        The value is None if the caller had its current privileges. If history is missing, it has
+        only the privileges that are certain. Raises `OverBudget`.
         """
         context = rt.caller
         if context.role in SERVER_ROLES or context.roles_since_us <= ts:
-            return None, True
-        view = self._present.with_schema_at(ts, self._schema)
+            return None, None
+        view = watched(self._present.with_schema_at(ts, self._schema))
         rt.charge(READ_STEPS + (0 if view.schema is self._schema else view.schema.size_bytes >> 8))
         self._schema = view.schema
-        history = _History(view, self._present)
-        if context.identity is None and context.payload is None:
-            privileges = Privileges(self._key_roles(context, history))
-        else:
-            privileges = self._member_privileges(rt, history)
-        if self._issued is not None and not history.is_complete:
-            roles = tuple(sorted({*privileges.roles, *self._issued.roles}))
-            privileges = privileges._replace(roles=roles)
-        is_reliable = history.is_complete or self._issued is not None
-        return past_of(rt, view, privileges, self._present), is_reliable
+        is_key = context.identity is None and context.payload is None
+        privileges, short = (self._of_key if is_key else self._of_member)(rt, view)
+        return past_of(rt, watched(view.at(ts)), privileges, self._present), short
 
-    def _key_roles(self, context: Context, history: _History) -> tuple[str, ...]:
+    def _of_key(self, rt: Runtime, view: QueryView) -> tuple[Privileges, ShortHistory | None]:
         claim = self._caller.claim
         if claim is None or self._caller.requested_role:
-            return context.roles  # An admin has chosen the role.
-        key = history.secret(claim.database, SystemCollection.KEY, claim.id)
-        if key is None:  # A key that replaces another one with the same role continues its events.
-            history.note_missing(SystemCollection.KEY)
-            return () if self._issued is None else self._issued.roles
-        role = str(key.data.get("role"))
-        return context.roles if role in SERVER_ROLES else (role,)
+            return Privileges(rt.caller.roles), None  # An admin has chosen the role.
+        key = view.secret(claim.database, SystemCollection.KEY, claim.id)
+        if key is not None:
+            role = str(key.data.get("role"))
+            return Privileges(rt.caller.roles if role in SERVER_ROLES else (role,)), None
+        if self._issued is not None:  # A key continues the events of another with the same role.
+            return Privileges(self._issued.roles), None
+        return Privileges(), missing_history([view], self._present)
 
-    def _member_privileges(self, rt: Runtime, history: _History) -> Privileges:
-        """Evaluate the memberships. A token or JWT that is too new gives way to the issuer's."""
-        context = rt.caller
-        ts = history.snapshot_ts
-        if self._issued is not None and not self._is_live:
-            token = context.token
-            is_new_token = token is not None and not history.view.get(SystemCollection.TOKEN, token)
-            if is_new_token or _signed_us(context, self._present.snapshot_ts) > ts:
-                context = replace(context, token=self._issued.token, payload=self._issued.payload)
-        then = Runtime(history, context, rt.compiler, steps_left=rt.steps_left)
+    def _of_member(self, rt: Runtime, view: QueryView) -> tuple[Privileges, ShortHistory | None]:
+        """Evaluate the memberships in `view`."""
+        context = self._with_claims_at(rt.caller, view.snapshot_ts)
+        then = Runtime(view, context, rt.compiler, steps_left=rt.steps_left)
         try:
-            return Privileges(roles_in(then), context.token, context.payload)
+            roles = roles_in(then)
         finally:
             rt.steps_left = then.steps_left
+        if short := missing_history([view], self._present):
+            # The identity that has created the event source has existed since then.
+            identity = None if self.is_foreign else context.identity
+            roles = () if identity is None else unconditional_roles(view.schema, identity.coll)
+        return Privileges(roles, context.token, context.payload), short
 
-
-class _History:
-    """A past `View` that notes whether a result may lack versions that have been removed."""
-
-    def __init__(self, view: QueryView, present: QueryView) -> None:
-        self.view = view
-        self._present = present
-        self.is_complete = True
-
-    def note_missing(self, coll: int) -> None:
-        """Record that a result depends on the absence of versions in the collection `coll`."""
-        definition = self._present.schema.collections.get(coll)
-        now_us = self._present.snapshot_ts
-        horizon_us = (
-            collection_horizon(definition, now_us) if definition else system_horizon(coll, now_us)
-        )
-        self.is_complete &= horizon_us <= self.view.snapshot_ts
-
-    def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
-        found = self.view.get(coll, doc_id, at=at)
-        if found is None:
-            self.note_missing(coll)
-        return found
-
-    def rows(self, coll: int, **options: Any) -> Any:
-        self.note_missing(coll)
-        return self.view.rows(coll, **options)
-
-    def index_rows(self, index: IndexDefinition, coll: int, *args: Any, **options: Any) -> Any:
-        self.note_missing(coll)
-        return self.view.index_rows(index, coll, *args, **options)
-
-    def search(self, index: IndexDefinition, coll: int, *args: Any, **options: Any) -> Any:
-        self.note_missing(coll)
-        return self.view.search(index, coll, *args, **options)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.view, name)
+    def _with_claims_at(self, context: Context, ts: int) -> Context:
+        """Replace a token or JWT that is too new for the time `ts` with the issuer's."""
+        if self._issued is None or self._is_live:
+            return context
+        token = context.token
+        view = self._present.at(ts)
+        is_new_token = token is not None and not view.get(SystemCollection.TOKEN, token)
+        if is_new_token or _signed_us(context, self._present.snapshot_ts) > ts:
+            return replace(context, token=self._issued.token, payload=self._issued.payload)
+        return context

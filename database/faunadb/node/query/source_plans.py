@@ -15,6 +15,7 @@ from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.context import Context
 from faunadb.fql.runtime.state import READ, Runtime
 from faunadb.fql.runtime.view import View
+from faunadb.node.query.event_history import missing_history, watched
 from faunadb.node.query.routes import (
     DEPENDENCIES_MAX,
     Plan,
@@ -89,9 +90,9 @@ class SourcePlanner:
         return None
 
     def _plan(self, ts: int, *, with_filters: bool) -> Plan | None:
-        """Evaluate the operands at `ts`. Return None if that is too expensive even in a worker."""
+        """Evaluate the operands at `ts`. Return None if they lack history or cost too much."""
         budget = self._budget
-        view = self._view.at(ts)
+        view = watched(self._view.at(ts))
         steps = (budget.steps_max - budget.spent) // (_WORKER_SHARE if budget.deep else 1)
         compiler = within_budget(compiler_of(view.schema), budget)
         rt = Runtime(view, self._context, compiler, steps, IndexPlanner())
@@ -100,7 +101,8 @@ class SourcePlanner:
         try:
             filters = self._filters(rt) if with_filters else []
             rt.view = cast("View", TrackedView(view))
-            return Plan(clauses_of(rt, self._coll.id, filters), view.reads(), view.valid_before)
+            plan = Plan(clauses_of(rt, self._coll.id, filters), view.reads(), view.valid_before)
+            return None if missing_history([view], self._view) else plan
         except OverBudget, RecursionError:
             if not budget.deep:
                 raise OverBudget from None

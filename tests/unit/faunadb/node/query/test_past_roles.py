@@ -96,7 +96,8 @@ def test_missing_history_of_the_identity_loses_nothing_silently(store: EngineSto
     forget_history(store, "User")
 
     assert [3] == store.data("Set.paginate(c).data", user, c=cursor)
-    assert [3] == events(store, own, user)
+    (event,) = store.feed(FeedRequest(own, 16), user)["events"]
+    assert "An event depends on `User`" in event["error"]["message"]
     assert "are no longer known" in events(store, foreign, user)
 
 
