@@ -1,6 +1,7 @@
 """Every package and every installation command has the version that `pyproject.toml` defines."""
 
 import re
+import tomllib
 
 import pytest
 
@@ -8,6 +9,10 @@ from copy_version import COPIES, NUMBER, with_version
 from devcluster import release
 from devcluster.paths import REPOSITORY
 from devcluster.release import VERSION
+from faunadb.model.schema import BUILDER_VERSION
+
+# The Python of each `BUILDER_VERSION`, from 1 on. Only append to this list.
+PYTHON_OF_BUILDERS = [">=3.15,<3.16"]
 
 
 def test_version_is_valid_for_python_npm_helm_and_image_tags() -> None:
@@ -21,6 +26,15 @@ def test_copies_of_the_version_are_current(name: str) -> None:
 
     assert text == with_version(name, VERSION), "run `make references`"
     assert text != with_version(name, "987.6.5"), "the file has no copy: update COPIES"
+
+
+def test_another_python_makes_the_leader_check_the_indexes() -> None:
+    """Regular expressions and `Math` can give an indexed computed field another value there."""
+    project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
+    remedy = "raise BUILDER_VERSION and CHECKS_FEATURE_LEVEL, and append to PYTHON_OF_BUILDERS"
+
+    assert BUILDER_VERSION == len(PYTHON_OF_BUILDERS), remedy
+    assert PYTHON_OF_BUILDERS[-1] == project["requires-python"], remedy
 
 
 def test_install_guide_describes_every_file_of_a_release() -> None:

@@ -45,6 +45,7 @@ USER_COLLECTION_MIN = 1024
 USER_COLLECTION_MAX = 32767
 INDEX_MIN = 32768
 # Raise both when a release computes other entries or totals for any document than its predecessor.
+# Another version of Python counts as such a change (`tests/lint/test_version.py`).
 BUILDER_VERSION = 1
 CHECKS_FEATURE_LEVEL = 4
 LEADING_TERMS_MAX = 3  # A lookup that does not give every term of an index can give this many.

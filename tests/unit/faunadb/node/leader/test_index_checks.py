@@ -3,6 +3,7 @@
 The earlier release is this one without `builder`, and with a fault that a test plants.
 """
 
+import json
 import random
 from collections import Counter
 from contextlib import contextmanager
@@ -21,6 +22,8 @@ from faunadb.store.keyspace import keys
 from faunadb.store.schema import SchemaCache
 from support.effort import seeds
 from support.node import Cluster
+from support.node.cluster import query
+from support.node.helpers import run_workers, value
 
 COLLECTION = """Collection.create({ name: "T",
   computed_fields: { key: { body: "t => t.org?.name ?? t.n" },
@@ -177,6 +180,42 @@ def test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write(seed
             leader.cluster.tick(2)
 
     assert_answers(leader, numbers)
+
+
+@pytest.mark.parametrize(
+    ("expression", "text", "earlier"),
+    [
+        (r"t.s.matches('(?iu)(.)\\1').length", "\u0264\ua7cb", 0),
+        ("t.s.matches('(?iu)[\U00010400a]').length", "\U00010428", 0),
+        (r"t.s.matches('\\N{EM}').length", "\x19", None),
+        ("Math.hypot(t.s.parseDouble(), 0)", "1e-308", 1.0000000000000004e-308),
+    ],
+    ids=["backreference", "character class", "alias", "hypot"],
+)
+def test_entries_that_an_earlier_python_has_computed_are_repaired(expression, text, earlier):
+    body, literal = (json.dumps(one, ensure_ascii=False) for one in (f"t => {expression}", text))
+    leader = Cluster().elect()
+
+    def data(query_text):
+        outcomes = leader.submit(query(query_text))
+        leader.cluster.pump()
+        run_workers(leader)  # A regular expression needs one.
+        return value(*outcomes)
+
+    with earlier_release(lambda _: earlier):
+        data(f"""Collection.create({{ name: "T",
+          computed_fields: {{ c: {{ body: {body} }} }},
+          indexes: {{ byC: {{ terms: [{{ field: ".c" }}] }},
+            sorted: {{ values: [{{ field: ".c" }}] }} }}
+        }}).name""")
+        data(f"[1, 2].forEach(id => T.create({{ id: id, s: {literal} }}))")
+    data("T(2).delete().id")
+    counts = "[T.byC(T(1)!.c).count(), T.sorted().count()]"
+    assert [0, 2] == data(counts), "a missing entry and a stale one"
+
+    checked(leader)
+
+    assert [1, 1] == data(counts)
 
 
 def test_new_leader_continues_a_check():
