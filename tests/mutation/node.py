@@ -286,8 +286,8 @@ MUTATIONS = (
     Mutation(
         name="the index of a small collection is built without limits",
         file="store/catalog/definitions.py",
-        old="buffer.ts, meter_of(buffer.reader))",
-        new="buffer.ts)",
+        old="buffer.ts, meter_of(buffer.reader))\n    indexes",
+        new="buffer.ts)\n    indexes",
         test=f"{SCHEMAS}::test_costly_index_of_a_small_collection_is_built_in_a_worker",
     ),
     Mutation(

@@ -174,9 +174,9 @@ MUTATIONS = (
     ),
     Mutation(
         name="lookup of zero omits negative zero",
-        file=OPERANDS,
-        old="else (0, 0.0, -0.0)",
-        new="else (0, 0.0)",
+        file="model/values.py",
+        old="return 0, 0.0, -0.0",
+        new="return 0, 0.0",
         test=_FILTER,
     ),
     Mutation(

@@ -534,7 +534,8 @@ class _Page:
         """Give both runtimes the privileges for a change. Return the history that those lack."""
         context = self._feed.context
         if change.ts <= self._source.issued_us:
-            before.past_snapshot = after.past_snapshot = ReadTime(change.ts, context)
+            before.past_snapshot = ReadTime(change.ts, context)
+            after.past_snapshot = before.past_snapshot
         elif change.ts <= context.roles_since_us:
             before.past, short_before = self._source.past_roles.at(before, change.ts - 1)
             after.past, short_after = self._source.past_roles.at(after, change.ts)
