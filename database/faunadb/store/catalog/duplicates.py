@@ -99,15 +99,12 @@ def continue_search(
 ) -> SearchPosition | int:
     """Run one step. Return the position of the next one, or the count if the search has ended."""
     end = keys.successor(keys.index_prefix(buffer.scope, index.id))
-    if position.entry != end:
-        result = _search_entries(buffer, index, position, is_late)
-        if (
-            isinstance(result, SearchPosition)
-            or index.id not in context.coll.numeric_constraint_ids
-        ):
-            return result
-        position = SearchPosition(end, b"", result)
-    return _search_documents(buffer, context, index, position, is_late)
+    if position.entry == end:
+        return _search_documents(buffer, context, index, position, is_late)
+    result = _search_entries(buffer, index, position, is_late)
+    if isinstance(result, int) and index.id in context.coll.numeric_constraint_ids:
+        return SearchPosition(end, b"", result)
+    return result
 
 
 def _search_entries(

@@ -279,6 +279,7 @@ def test_index_build_passes_dead_documents_in_bounded_steps(
 ) -> None:
     monkeypatch.setattr(index_backfill, "STEP_VISITED_MAX", KEYS_ON_LOOP)
     monkeypatch.setattr(duplicates, "STEP_VISITED_MAX", KEYS_ON_LOOP)
+    monkeypatch.setattr(duplicates, "STEP_DOCUMENTS_MAX", KEYS_ON_LOOP)
     run(queue, "Set.sequence(0, 200).forEach(n => Job.create({id: 100000 + n, m: n}))")
     run(queue, 'Job.definition.update({indexes: {byM: {values: [{field: "m"}]}}})')
     queue.state.flush()
