@@ -311,7 +311,7 @@ def summary(resource: Json) -> str:
     if "phase" not in status:
         return "waiting for the operator"
     ready, wanted = status.get("readyReplicas", 0), resource["spec"]["replicas"]
-    return f"{status['phase']}, {ready} of {wanted} members ready"
+    return f"{status['phase']}, {ready} members ready ({wanted} desired)"
 
 
 def describe(status: Json) -> str:

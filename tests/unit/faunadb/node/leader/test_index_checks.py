@@ -3,6 +3,7 @@
 The earlier release is this one without `builder`, and with a fault that a test plants.
 """
 
+import json
 import random
 from collections import Counter
 from contextlib import contextmanager
@@ -11,13 +12,18 @@ import pytest
 
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.executor import computed_index
+from faunadb.model.schema import ROOT
 from faunadb.node.leader import index_builder, index_watch, leadership
 from faunadb.node.member import TICK_S
 from faunadb.store.catalog import definitions, index_backfill, index_check, writer
 from faunadb.store.history import mvcc_gc
+from faunadb.store.indexes import entries
 from faunadb.store.keyspace import keys
+from faunadb.store.schema import SchemaCache
 from support.effort import seeds
 from support.node import Cluster
+from support.node.cluster import query
+from support.node.helpers import run_workers, value
 
 COLLECTION = """Collection.create({ name: "T",
   computed_fields: { key: { body: "t => t.org?.name ?? t.n" },
@@ -103,6 +109,23 @@ def assert_answers(leader, numbers):
     assert sorted(numbers.values()) == leader.data("T.sorted().toArray().map(.n)")
 
 
+@pytest.mark.parametrize("visited_max", [7, 1000])
+def test_check_counts_the_equal_numbers_that_an_earlier_release_has_admitted(
+    monkeypatch, visited_max
+):
+    monkeypatch.setattr(index_check, "STEP_VISITED_MAX", visited_max)
+    with monkeypatch.context() as patch:
+        patch.setattr(entries, "MAY_HOLD_NUMBERS", frozenset())
+        leader = filled(extra="T.create({ n: 0, code: 1.0 }).id")
+
+    checked(leader)
+
+    leader.state.flush()
+    with leader.kv.read() as reader:
+        schema = SchemaCache().at(reader, ROOT, leader.state.last_ts)
+    assert [1] == [index.duplicates for index in schema.names["T"].constraints]
+
+
 def test_index_that_is_right_keeps_its_entries_history_and_cursors():
     leader = filled()
     cursor = leader.data("T.byTag('a').map(.code).paginate(38).after")
@@ -157,6 +180,42 @@ def test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write(seed
             leader.cluster.tick(2)
 
     assert_answers(leader, numbers)
+
+
+@pytest.mark.parametrize(
+    ("expression", "text", "earlier"),
+    [
+        (r"t.s.matches('(?iu)(.)\\1').length", "\u0264\ua7cb", 0),
+        ("t.s.matches('(?iu)[\U00010400a]').length", "\U00010428", 0),
+        (r"t.s.matches('\\N{EM}').length", "\x19", None),
+        ("Math.hypot(t.s.parseDouble(), 0)", "1e-308", 1.0000000000000004e-308),
+    ],
+    ids=["backreference", "character class", "alias", "hypot"],
+)
+def test_entries_that_an_earlier_python_has_computed_are_repaired(expression, text, earlier):
+    body, literal = (json.dumps(one, ensure_ascii=False) for one in (f"t => {expression}", text))
+    leader = Cluster().elect()
+
+    def data(query_text):
+        outcomes = leader.submit(query(query_text))
+        leader.cluster.pump()
+        run_workers(leader)  # A regular expression needs one.
+        return value(*outcomes)
+
+    with earlier_release(lambda _: earlier):
+        data(f"""Collection.create({{ name: "T",
+          computed_fields: {{ c: {{ body: {body} }} }},
+          indexes: {{ byC: {{ terms: [{{ field: ".c" }}] }},
+            sorted: {{ values: [{{ field: ".c" }}] }} }}
+        }}).name""")
+        data(f"[1, 2].forEach(id => T.create({{ id: id, s: {literal} }}))")
+    data("T(2).delete().id")
+    counts = "[T.byC(T(1)!.c).count(), T.sorted().count()]"
+    assert [0, 2] == data(counts), "a missing entry and a stale one"
+
+    checked(leader)
+
+    assert [1, 1] == data(counts)
 
 
 def test_new_leader_continues_a_check():
