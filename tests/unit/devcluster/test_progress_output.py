@@ -208,6 +208,6 @@ def test_conditions_appear_only_in_the_timeout_error(
         Database(SimpleNamespace(provider="kind"), "default").await_ready(seconds_max=0)
 
     printed = capsys.readouterr().err
-    assert "orders: Bootstrapping, 2 of 3 members ready" in printed
+    assert "orders: Bootstrapping, 2 members ready (3 desired)" in printed
     assert "Ready=False" not in printed
     assert "waiting for the operator" == summary({"spec": {"replicas": 3}})
