@@ -86,6 +86,20 @@ MUTATIONS = (
         test=f"{PAGES}::test_loop_that_moves_its_documents_visits_each_once",
     ),
     Mutation(
+        name="filtered index has no event unless an entry changes",
+        file="node/query/feeds.py",
+        old="            if watches_documents:",
+        new="            if False:",
+        test=f"{LAWS}/test_feeds.py::test_index_source_follows_a_field_that_it_does_not_cover",
+    ),
+    Mutation(
+        name="value that a page has copied overwrites a later update",
+        file=PAGE_TIME,
+        old="            self.has_copies = True\n",
+        new="            return\n",
+        test=f"{PAGES}::test_copied_value_loses_no_update_however_the_document_is_found",
+    ),
+    Mutation(
         name="watched fields decide about an add",
         file="fql/executor/set_events.py",
         old="if was_member and not _watched_fields_changed(",

@@ -48,9 +48,11 @@ from faunadb.fql.executor.sets import (
     DistinctSet,
     GroupSet,
     IndexSet,
+    MapSet,
     OrderSet,
     ReverseSet,
     TakeSet,
+    WhereSet,
     head,
     parts_of,
 )
@@ -95,6 +97,7 @@ from faunadb.model.values import (
 VERSION = 7
 KEY_BYTES = 32
 IDS_FEATURE_LEVEL = 4  # An earlier member knows an ID in a token only as a string.
+FILTERS_FEATURE_LEVEL = 4  # An earlier member watches only the entries of a filtered index.
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
@@ -108,7 +111,8 @@ class DecodedCursor(NamedTuple):
     `snapshot` is the time at which to read the page or to start the events, or None for now.
     Unlike the start of the events, `issued_us` is always authenticated. `context` holds the
     privileges with which to read the page. `privileges` are those that the caller had at the
-    snapshot, or None if another caller issued the cursor.
+    snapshot, or None if another caller issued the cursor. `watches_documents` is set for an event
+    source on a filtered index, whose filter can change its result while no entry changes.
     """
 
     source: SetValue
@@ -118,6 +122,7 @@ class DecodedCursor(NamedTuple):
     issued_us: int
     context: Context
     privileges: Privileges | None
+    watches_documents: bool
 
 
 def encode_cursor(
@@ -173,6 +178,8 @@ def _encrypt_token(
     place, tree = _encode(rt, position), _encode(rt, source)
     computed = computed_fields_in(rt, [place, tree] if kind == "events" else tree)
     extras: list[Any] = [awaits_commit, computed, order_digest(rt, tree) if kind == "page" else b""]
+    if kind == "events" and _is_filtered_index(source):
+        extras.append(rt.view.feature_level() >= FILTERS_FEATURE_LEVEL)
     while extras and not extras[-1]:
         extras.pop()
     body = encode_value(
@@ -181,6 +188,14 @@ def _encrypt_token(
          *extras]
     )  # fmt: skip
     return base64.b64encode(_cipher(context.cursor_key).encrypt(body, None)).decode()
+
+
+def _is_filtered_index(source: SetValue) -> bool:
+    has_filter = False
+    while isinstance(source, WhereSet | MapSet):
+        has_filter |= type(source) is WhereSet
+        source = source.source
+    return has_filter and type(source) is IndexSet
 
 
 @lru_cache(4)
@@ -243,7 +258,9 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         check_computed_fields(rt, decoder.code, computed, watched)
     if flags[2:] and flags[2] != order_digest(rt, tree):
         raise OutdatedCursor("A function, a computed field or an index that orders it has changed.")
-    return DecodedCursor(source, position, size, snapshot, issued_us, authors.context, privileges)
+    return DecodedCursor(
+        source, position, size, snapshot, issued_us, authors.context, privileges, any(flags[3:4])
+    )
 
 
 def _may_be_commit(rt: Runtime, issued_us: int, ts: int) -> bool:

@@ -105,14 +105,19 @@ def changed_versions(
 
 
 def compute_event(
-    parts: SourceParts, versions: Versions, before: Runtime, after: Runtime
+    parts: SourceParts, versions: Versions, before: Runtime, after: Runtime, *, may_update: bool
 ) -> SetEvent | None:
-    """Return the event for a change, or None. Raises `QueryError` or `OverBudget`."""
+    """Return the event for a change, or None. Raises `QueryError` or `OverBudget`.
+
+    `may_update` is false if the base set is an index whose entries have not changed.
+    """
     old, new = _readable(before, versions[0]), _readable(after, versions[1])
     was_member, old_value = _apply_filters(before, old, parts.filters)
     is_member, new_value = _apply_filters(after, new, parts.filters)
     if is_member:
-        if was_member and not _watched_fields_changed(parts.fields, before, old, after, new):
+        if was_member and not (
+            may_update and _watched_fields_changed(parts.fields, before, old, after, new)
+        ):
             return None
         kind: EventType = "update" if was_member else "add"
         return SetEvent(kind, _event_data(after, new_value, parts.projections))

@@ -2,7 +2,7 @@
 
 Such code decides by one document and then reads or writes others. If its caller could make it read
 them at different times, a former owner of a document would pass a check and get current data. A
-document or a set retains the time of its `at`, and so do the callbacks of that set. Two rules apply:
+document or a set retains the time of its `at`, and so do the callbacks of that set. Therefore:
 
 - The code reads at a time of its caller only if it was called at that time (`Context.called_at`).
 - Code that was called at such a time reads only what the caller may read (`may_read`).

@@ -151,7 +151,9 @@ def _source_on_fields(
     source = _at_present(source)
     check_source(rt, source, name)
     if isinstance(source, WhereSet | MapSet) or source.size != PAGE_SIZE:
-        raise _invalid_receiver("changesOn", "it was not called on the source set.")
+        error = _invalid_receiver("changesOn", "it was not called on the source set.")
+        error.hints = (f"Call `.{name}()` first, as in `Task.all().{name}(.a).where(.b)`.",)
+        raise error
     if isinstance(source, IndexSet):
         _check_covered(rt, source, paths)
     return EventSource(source, tuple(paths))

@@ -60,7 +60,7 @@ from faunadb.model.values import Time, resolved
 from faunadb.node.query.event_history import MissingHistory, ShortHistory, missing_history
 from faunadb.node.query.past_roles import PastRoles
 from faunadb.node.query.role_indexes import check_role_indexes, is_older_than_index
-from faunadb.node.query.routes import earliest, jwt_expiry_us
+from faunadb.node.query.routes import Route, earliest, jwt_expiry_us, term_clauses
 from faunadb.node.query.source_plans import SourcePlanner
 from faunadb.node.requests import OVERFLOW, Caller, ChangeList, FeedRequest, OpenedStream
 from faunadb.store.history.changes import (
@@ -122,6 +122,12 @@ class _ResolvedSource(msgspec.Struct, frozen=True):
     key_range: KeyRange
     index: IndexDefinition | None
     head: bytes  # key prefix of the matching index entries; empty without an index
+    is_by_id: bool  # The events of a transaction are in the order of their IDs, and not of keys.
+
+    @property
+    def watches_documents(self) -> bool:
+        """Whether the source is an index, but a write can matter without changing an entry."""
+        return self.index is not None and self.is_by_id
 
 
 def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
@@ -139,7 +145,7 @@ def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
     if not request.page_size:
         return msgspec.msgpack.encode(_opened_stream(source, feed))
     if request.plans_route:
-        return msgspec.msgpack.encode(_planner(request, feed, source).route())
+        return msgspec.msgpack.encode(_route(request, feed, source))
     page = _Page(request, feed, source)
     if request.lists_changes:
         return msgspec.msgpack.encode(page.list_changes())
@@ -162,7 +168,8 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     issued_us = token.issued_us
     created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
     position = created if request.start is None else EventPosition(*request.start)
-    if position.ordinal == 0 and feed.context.role not in SERVER_ROLES:
+    is_by_id = token.watches_documents or feed.context.role not in SERVER_ROLES
+    if position.ordinal == 0 and is_by_id:
         position = EventPosition(position.ts, ORDINAL_MAX)  # `start_ts` skips that transaction.
     if request.stream and position.ts < created.ts:
         raise InvalidRequest(
@@ -199,7 +206,8 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         if ts < feed.schema.version or feed.schema.has_unusable_index:
             check_role_indexes(rt, feed.reader, parts.coll, ts, noun)
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
-    return _ResolvedSource(parts, position, issued_us, past_roles, *_base_keys(rt, parts))
+    base = _base_keys(rt, parts, watches_documents=is_by_id)
+    return _ResolvedSource(parts, position, issued_us, past_roles, *base, is_by_id)
 
 
 def _opened_stream(source: _ResolvedSource, feed: FeedContext) -> OpenedStream:
@@ -213,7 +221,7 @@ def _opened_stream(source: _ResolvedSource, feed: FeedContext) -> OpenedStream:
         source.key_range.start,
         source.key_range.end,
         source.position,
-        by_id=context.role not in SERVER_ROLES,
+        by_id=source.is_by_id,
         opened_us=feed.ts,
         is_routable=_has_conditions(source, feed) and source.issued_us <= feed.ts,
         access_reads=ReadSet(watched.points | {schema}, watched.ranges),
@@ -257,6 +265,17 @@ def _planner(request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -
     return SourcePlanner(request.token, source.parts.coll, feed.view, feed.context, feed.budget)
 
 
+def _route(request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -> Route:
+    route = _planner(request, feed, source).route()
+    if not source.watches_documents:
+        return route
+    base = source.parts.base
+    assert isinstance(base, IndexSet)
+    assert source.index is not None
+    terms = term_clauses(feed.schema.collections[base.coll], source.index, base.terms)
+    return msgspec.structs.replace(route, clauses=(*route.clauses, *terms))
+
+
 def _check_roles_are_known(rt: Runtime, past_roles: PastRoles, ts: int, noun: str) -> None:
     """Raise `InvalidRequest` rather than omit events that the caller may have been able to read."""
     past, short = past_roles.at(rt, ts)
@@ -275,7 +294,9 @@ def _permission_message(rt: Runtime, parts: SourceParts) -> str:
     return permission_denied(collection_name(rt, parts.coll)).message
 
 
-def _base_keys(rt: Runtime, parts: SourceParts) -> tuple[KeyRange, IndexDefinition | None, bytes]:
+def _base_keys(
+    rt: Runtime, parts: SourceParts, *, watches_documents: bool
+) -> tuple[KeyRange, IndexDefinition | None, bytes]:
     """Return the `key_range`, `index` and `head` of the source's base set."""
     scope = rt.schema.scope
     base = parts.base
@@ -287,6 +308,8 @@ def _base_keys(rt: Runtime, parts: SourceParts) -> tuple[KeyRange, IndexDefiniti
             head = keys.terms_prefix(scope, index.id, terms)
             if are_all_null(terms):
                 head = keys.unused_prefix(scope, index.id)
+            if watches_documents:  # A filter or a role may read a field that is not covered.
+                return collection_key_range(scope, parts.coll), index, head
             return terms_key_range(head), index, head
         case SingleSet(value=Doc() as doc):
             return document_key_range(scope, doc.coll, doc.id), None, b""
@@ -312,7 +335,8 @@ class _Page:
         self._sees_all_changes = feed.context.role in SERVER_ROLES
         self._exact_stats = self._sees_all_changes
         self._has_next = False
-        self._may_use_index = type(source.parts.base) is AllSet and _has_conditions(source, feed)
+        is_narrowed = type(source.parts.base) is AllSet and _has_conditions(source, feed)
+        self._may_use_index = is_narrowed or source.watches_documents
         self._indexed: set[tuple[int, int]] | None = None  # (time, ID) of all possible events
         compiler = compiler_of(feed.schema)
         self._compiler = within_budget(compiler, feed.budget)
@@ -442,18 +466,19 @@ class _Page:
         feed = self._feed
         key_range = self._source.key_range
         (ts, ordinal) = self._position
-        is_exact = self._sees_all_changes or ordinal == ORDINAL_MAX
+        is_by_id = self._source.is_by_id
+        is_exact = not is_by_id or ordinal == ORDINAL_MAX
         after = self._position if is_exact else EventPosition(ts, -1)
         cached = feed.cached_changes and feed.cached_changes(key_range, after, feed.ts, self._spend)
         if self._may_use_index and (indexed := self._indexed_changes(cached)) is not None:
-            if not (self._sees_all_changes and indexed):
+            if is_by_id or not indexed:
                 return [change for change in indexed if change.position > self._position], True
             # These ordinals count the other changes of a transaction, so they must be listed too.
             self._indexed = {(change.ts, change.doc_id) for change in indexed}
         batch, complete = cached or changes_since(
             feed.reader, key_range, after, feed.ts, self._spend
         )
-        if self._sees_all_changes:
+        if not is_by_id:
             return batch, complete
         changes = [change for change in ordered_by_id(batch) if change.position > self._position]
         if not changes and not complete:
@@ -473,11 +498,11 @@ class _Page:
         is_few = cached is not None and len(cached[0]) <= FEW_CHANGES
         # Earlier events are judged by `history_read`, for which no plan is made.
         is_history = since_us < source.issued_us and not self._sees_all_changes
-        if is_few or is_history:
+        if is_few or (is_history and not source.watches_documents):
             return None
         if since_us >= feed.ts:
             return []
-        ranges = _planner(self._request, feed, source).index_ranges(since_us, self._spend)
+        ranges = self._index_ranges(since_us)
         if ranges is None:
             return None
         left = INDEXED_KEYS_MAX if cached is None else INDEXED_KEYS_PER_CHANGE * len(cached[0])
@@ -490,6 +515,12 @@ class _Page:
 
         times = since_us + 1, feed.ts
         return changes_of_indexed(feed.reader, ranges, source.key_range, times, is_affordable)
+
+    def _index_ranges(self, since_us: int) -> list[KeyRange] | None:
+        source = self._source
+        if source.index is None:
+            return _planner(self._request, self._feed, source).index_ranges(since_us, self._spend)
+        return [terms_key_range(source.head)] if source.index.is_complete_at(since_us) else None
 
     def _process_change(self, change: Change) -> None:
         """Add the event for a change, if it produces one. Raises `QueryError` and `OverBudget`."""
@@ -545,7 +576,11 @@ class _Page:
     def _event(
         self, change: Change, versions: Versions, before: Runtime, after: Runtime
     ) -> tuple[EventType, bytes] | None:
-        event = compute_event(self._source.parts, versions, before, after)
+        old, new = versions
+        may_update = True
+        if self._source.watches_documents and old is not None and new is not None:
+            may_update = self._entries(old) != self._entries(new)
+        event = compute_event(self._source.parts, versions, before, after, may_update=may_update)
         if event is None:
             return None
         data = encode_result(event.data, Format.TAGGED)
@@ -619,15 +654,18 @@ class _Page:
 
     def _in_base_set(self, document: Document) -> bool:
         """Return whether a document version belongs to the source's base set."""
+        return self._source.index is None or bool(self._entries(document))
+
+    def _entries(self, document: Document) -> dict[bytes, bytes]:
+        """Return the entries that a version has under the terms of the source's index."""
         source = self._source
         feed = self._feed
-        if source.index is None:
-            return True
+        assert source.index is not None
         index_context = IndexContext(
             feed.schema.scope, self._collection(), self._compute, feed.ts, meter_of(feed.reader)
         )
         entries = compute_entries(index_context, source.index, document)
-        return any(prefix.startswith(source.head) for prefix in entries)
+        return {key: entry.raw for key, entry in entries.items() if key.startswith(source.head)}
 
     def _collection(self) -> CollectionDefinition:
         return self._feed.schema.collections[self._source.parts.coll]

@@ -7,7 +7,7 @@ A feed has no subscription. It finds the documents that have satisfied one claus
 the history of an index, and then reads the history of only those documents.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -16,8 +16,15 @@ from faunadb.fql.optimizer.routing import Alternative, Clause
 from faunadb.fql.planner.constraints import ID, Missing
 from faunadb.fql.runtime.comparison import as_id
 from faunadb.fql.runtime.context import Context
-from faunadb.model.schema import USER_COLLECTION_MIN, CollectionDefinition, Document, TermPattern
-from faunadb.model.values import Ref
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS
+from faunadb.model.schema import (
+    USER_COLLECTION_MIN,
+    CollectionDefinition,
+    Document,
+    IndexDefinition,
+    TermPattern,
+)
+from faunadb.model.values import Date, Long, Ref, Uuid, Value
 from faunadb.store.history.changes import KeyRange, terms_key_range
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
@@ -33,6 +40,7 @@ _KEY_CHARACTERS_MAX = 48
 # The keys of a version in which a query meets null, or a value of another type, on the way.
 _ABSENT = "absent"
 _IRREGULAR = "irregular"
+_ROUTED_TERMS = frozenset({str, int, Long, float, bool, Ref, Date, Uuid})
 
 
 class Probe(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
@@ -99,6 +107,20 @@ def key_clauses(clauses: Sequence[Clause]) -> tuple[KeyClause, ...]:
     converted = (tuple(map(_keys_of, clause)) for clause in clauses)
     small = [one for one in converted if sum(len(found) for _, found in one) <= CLAUSE_KEYS_MAX]
     return tuple(small[:CLAUSES_MAX])
+
+
+def term_clauses(
+    coll: CollectionDefinition, index: IndexDefinition, terms: Sequence[Value]
+) -> Iterator[KeyClause]:
+    """Yield clauses that hold for each version with an entry under `terms`."""
+    for path, term in zip(index.terms, terms, strict=True):
+        name = path.parts[0]
+        is_stored = name not in SPECIAL_FIELDS and name not in coll.computed_field_names
+        if is_stored and type(term) in _ROUTED_TERMS:
+            probe = Probe(path.parts, "elements" if path.mva else "value")
+            is_plain = len(path.parts) == 1 and not path.mva
+            others = () if is_plain else (_key([]), _IRREGULAR)  # An index looks into arrays.
+            yield ((probe, frozenset({_key(term), *others})),)
 
 
 def _keys_of(alternative: Alternative) -> tuple[Probe, frozenset[str]]:

@@ -4,8 +4,10 @@ import random
 
 import pytest
 
+from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.node.requests import FeedRequest
 from support.effort import seeds
+from support.fql.engine_store import EngineStore
 from support.fql.set_model import CALLERS, filled_store, random_writes
 
 ALL = ("kind", "n", "m", "word")
@@ -16,6 +18,12 @@ SOURCES = (
     ("T.where(.kind == 'a').eventSource()", lambda fields: fields["kind"] == "a", ALL),
     ("T.where(.n == null).eventSource().map(t => t)", lambda fields: "n" not in fields, ALL),
     ("T.byKind('b').eventSource()", lambda fields: fields["kind"] == "b", ("kind", "n")),
+    (
+        "T.byKind('b').where(.m > 0).eventSource()",
+        lambda f: f["kind"] == "b" and f["m"] > 0,
+        ("n",),
+    ),
+    ("T.byN().eventsOn(.n).where(.m > 0)", lambda fields: fields["m"] > 0, ("n",)),
     ("T.byN().eventSource()", lambda _: True, ("n",)),
     ("T.all().eventsOn(.n)", lambda _: True, ("n",)),
     ("T.all().eventsOn(.word, .n)", lambda _: True, ("word", "n")),
@@ -54,3 +62,34 @@ def test_events_rebuild_the_set(seed, text, is_member, current):
         if event["type"] == "remove":
             del copy[number]
     assert members() == copy
+
+
+@pytest.mark.parametrize("others", [0, 40], ids=["few changes", "many changes"])
+@pytest.mark.parametrize(
+    ("source", "who"),
+    [
+        ("Job.byDepot('a').where(.open)", "admin"),
+        ("Job.byDepot('a').map(j => j).where(.open)", "server"),
+        ("Job.byDepot('a')", "@role/driver"),
+    ],
+)
+def test_index_source_follows_a_field_that_it_does_not_cover(source, who, others):
+    store = EngineStore(typechecked=False)
+    store.data("""
+      Collection.create({ name: 'Job',
+        indexes: { byDepot: { terms: [{ field: 'depot' }], values: [{ field: 'due' }] } } })
+      Role.create({ name: 'driver', privileges: { resource: 'Job', actions: { read: 'j => j.open' } } })
+    """)
+    store.data("[1, 2].forEach(id => Job.create({ id: id, depot: 'a', open: false, due: 3 - id }))")
+    token = store.data(f"{source}.map(.id).eventSource()", who)
+    for change in ("open: true", "note: 1", "due: 9", "open: false", "due: 8"):
+        store.data(f"Job.byDepot('a').forEach(.update({{ {change} }}))")
+        store.data(f"Set.sequence(0, {others}).forEach(_ => Job.create({{ open: true }}))")
+
+    events, start = [], None
+    for _ in range(7):
+        page = store.feed(FeedRequest(token, 1, start), who)
+        events += [(event["type"], event["data"]) for event in page["events"]]
+        start = decode_position(page["cursor"])
+
+    assert events == [(kind, job) for kind in ("add", "update", "remove") for job in "12"]

@@ -30,7 +30,7 @@ from support.node.cluster import Cluster, Host
 
 INDEXES = """{
   byOwner: {terms: [{field: 'owner'}]}, byOrg: {terms: [{field: 'org'}, {field: 'done'}]},
-  byTag: {terms: [{field: 'tags', mva: true}]}
+  byTag: {terms: [{field: 'tags', mva: true}]}, byMeta: {terms: [{field: 'meta.org'}]}
 }"""
 SCHEMA = f"""
 Collection.create({{name: 'User'}})
@@ -68,6 +68,7 @@ CONDITIONS = [
     *("t.org + 1 == 2", "t.org == Time.now().second % 3", "me.org == 1", "t.id == '3'", "t.done"),
     *("t.org == ID(1)", "t.owner == User('2')", "t.owner.org == 1"),
 ]
+INDEX_CALLS = "byOrg(1, true)", "byOrg(1, null)", "byOwner(me)", "byTag('a')", "byMeta(1)"
 ORGS = ["1", "2", "1.0", "'a'", "'1'", "'+1'", "null", "0"]
 FIELDS = {
     "owner": ["User('1')", "User('2')", "User('3')", "User('9')", "null", "{id: '1'}", "'1'"],
@@ -97,7 +98,7 @@ def random_source(rng: Random, user: int) -> str:
             return rng.choice(CONDITIONS)
         return f"({condition(depth - 1)} {rng.choice(('&&', '&&', '||'))} {condition(depth - 1)})"
 
-    base = rng.choice(("all()", "all()", "all()", "byOrg(1, true)"))
+    base = rng.choice(("all()", "all()", rng.choice(INDEX_CALLS)))
     filters = "".join(f".where(t => {condition(2)})" for _ in range(rng.choice((0, 1, 1, 2))))
     return f"let me = User('{user}')\nTodo.{base}{filters}.map(.id).eventSource()"
 
