@@ -71,6 +71,7 @@ class _NoReadView:
     def catalog(self) -> NoReturn:
         self._reject()
 
+    past_reads = catalog
     get = documents = lookups = put = delete = is_empty = _reject
     free_id = feature_level = audience_bits = saved_writes = rewound = discard_writes = _reject
     secret = database = child = descendants = inspect = at = with_schema_at = _reject

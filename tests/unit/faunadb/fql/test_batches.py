@@ -571,7 +571,7 @@ def test_time_of_a_caller_does_not_get_the_author_of_an_equal_time() -> None:
     signature = "(docs: Array<Ref<T>>) => Any"  # With it, only the time can hide a document.
     store.data('Function.byName("peek")!.update(new)', new={"body": body, "signature": signature})
 
-    found = store.data(f"peek(at ({past}) {{ [T(2), T(3)] }})", "@doc/U/6")
+    found = store.data(f"at ({past}) {{ peek([T(2), T(3)]) }}", "@doc/U/6")
 
     assert ["s1", None, None] == found
 

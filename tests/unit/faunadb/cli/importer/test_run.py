@@ -309,7 +309,8 @@ def test_only_an_import_of_duplicates_has_them_counted(importer, folder, copies)
     write_export(folder, {"A": records}, "collection A { unique [.n] }")
     importer.run(folder, status=3 if copies > 1 else 0)
 
-    assert (copies > 1) == importer.store.build_step()
+    # The search reads the entries, and then the documents because `n` can be a Double.
+    assert [copies > 1, copies > 1, False] == [importer.store.build_step() for _ in range(3)]
 
     (index,) = importer.store.schema(SchemaRequest("indexes"))["data"]["indexes"]
     assert copies - 1 == index["duplicates"]
