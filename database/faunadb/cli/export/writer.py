@@ -52,6 +52,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     `collection_folders` maps each folder that is not named like its collection to that name.
     `databases` has the exported children by folder, and `omitted_databases` names the others.
+    `function_writers` is that of `ExportStart`.
     """
 
     format_version: int = 1
@@ -68,6 +69,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     omitted_databases: list[str] = []
     audience: str = ""
     mode: str | msgspec.UnsetType = msgspec.UNSET
+    function_writers: dict[str, str] | None = None
 
 
 @dataclass
@@ -178,6 +180,7 @@ class _Writer:
             omitted_databases=database.omitted,
             audience=database.start.audience,
             mode=database.start.mode or msgspec.UNSET,
+            function_writers=database.start.function_writers,
         )
         self._put(database, MANIFEST, msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
         return manifest

@@ -105,7 +105,8 @@ import_options = option_group(
         "--allow-access",
         is_flag=True,
         help="Create roles, access providers and credentials even if they apply to data, "
-        "identities or keys that the database already has.",
+        "identities or keys that the database already has. Also import references to IDs that "
+        "other documents have, and approve functions whose writer the export does not record.",
     ),
     click.option(
         "--dry-run", is_flag=True, help="Check the schema and every record, but write nothing."

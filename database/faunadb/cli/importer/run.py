@@ -46,6 +46,7 @@ from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.cli.output import ProgressLine, show_result
 from faunadb.fql.fsl.files import InvalidSchemaFiles, parse_files
+from faunadb.fql.importing.access import presumed_writers
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     FILE_CHANGED,
@@ -55,8 +56,10 @@ from faunadb.fql.importing.messages import (
     ConvertedImport,
     InvalidRecord,
     Notation,
+    RestrictedSchemaImport,
     SchemaImport,
     SchemaResult,
+    Writer,
 )
 from faunadb.fql.importing.migrated import dropped_fields
 from faunadb.fql.importing.records import RecordDecoder, exported_id
@@ -70,6 +73,12 @@ LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less roo
 SURVEYED_PER_BATCH = 20  # after the first batch of a Fauna export, or of rows with fixed types
 INCOMPLETE = 3  # The exit status if the summary has a problem, such as a rejected record.
 _NUMBERS = re.compile(rb"[0-9]{1,19}")
+_UNKNOWN_WRITERS = (
+    "The export does not record who wrote its functions, so new ones count as not written by an "
+    "admin, and may be denied access that they had. Review them, and approve them as an admin with "
+    "`Function.all().forEach(f => f.update({ body: f.body }))`. An import with --allow-access "
+    "approves the functions that it creates."
+)
 
 
 @dataclass(frozen=True)
@@ -282,6 +291,8 @@ class _Loader:
             ) from None
         self._record(self._schema)
         report.add_access_rules(self._schema.access_rules)
+        if source.function_writers is None and self._function_writers and self._schema.created:
+            report.warnings.append(_UNKNOWN_WRITERS)
         self._dropped = {  # Only the export's own schema shows the migrations of its documents.
             name: dropped_fields(fields)
             for (coll, name), fields in parse_files(source.schema).definitions.items()
@@ -313,10 +324,22 @@ class _Loader:
         options = self._options
         time = None if options.schema else parse_time(self._source.snapshot_ts)
         exported_us = None if time is None else time.micros
-        request = SchemaImport(
-            files, names, options.dry_run, exported, options.allow_access, exported_us
+        writers = self._function_writers
+        request = (RestrictedSchemaImport if writers else SchemaImport)(
+            files, names, options.dry_run, exported, options.allow_access, exported_us, writers
         )
         return self._target.import_schema(request)
+
+    @cached_property
+    def _function_writers(self) -> dict[str, Writer]:
+        """The writers that the export records, or else the least trusted that are possible."""
+        source = self._source
+        if source.function_writers is not None or self._options.allow_access:
+            return source.function_writers or {}
+        try:
+            return presumed_writers(parse_files(source.schema).definitions)
+        except InvalidSchemaFiles:
+            return {}  # The member refuses these files.
 
     def _record(self, schema: SchemaResult) -> None:
         earlier = 0 if self._options.dry_run else self._report.definitions_count

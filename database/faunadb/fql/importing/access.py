@@ -1,8 +1,9 @@
-"""The check that an import does not restore access that was revoked after the export."""
+"""The checks that an import gives no access that was revoked, or that its source did not give."""
 
 from collections.abc import Iterator
 
 from faunadb.fql.fsl.files import DefinitionKey, Definitions
+from faunadb.fql.importing.messages import Writer
 from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
@@ -56,3 +57,14 @@ def _resources_in_use(rt: Runtime, wanted: Definitions) -> set[str]:
             if coll == SystemCollection.FUNCTION:
                 found |= {name, fields.get("alias") or name}
     return found | (names.keys() - collections.keys())
+
+
+def presumed_writers(definitions: Definitions) -> dict[str, Writer]:
+    """Return for each function the least trusted writer that the definitions allow."""
+    has_writing_role = any(
+        entry["resource"] == "Function"
+        for fields in definitions.values()
+        for entry in as_object_list(fields.get("privileges"))
+    )
+    names = (name for coll, name in definitions if coll == SystemCollection.FUNCTION)
+    return dict.fromkeys(names, "user" if has_writing_role else "server")

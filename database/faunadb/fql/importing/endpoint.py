@@ -14,6 +14,7 @@ from faunadb.fql.importing.messages import (
     AcceptedIds,
     BatchImport,
     ConvertedImport,
+    RestrictedSchemaImport,
     SchemaImport,
 )
 from faunadb.fql.importing.schema import import_schema
@@ -24,7 +25,7 @@ from faunadb.fql.schema_api.endpoints import schema_error_message
 
 # A response with this status is successful, but its writes are discarded like those of an error.
 NOT_APPLIED = 202
-_Header = SchemaImport | AcceptedIds | BatchImport | ConvertedImport
+_Header = SchemaImport | RestrictedSchemaImport | AcceptedIds | BatchImport | ConvertedImport
 _header_decoder: msgspec.json.Decoder[_Header] = msgspec.json.Decoder(_Header)
 
 

@@ -25,6 +25,7 @@ Origin = Literal["snapshot", "query", "json", "csv", "tagged"]
 ColumnType = Literal["Number", "Boolean", "Time", "Date"]
 DecimalMark = Literal["", ".", ","]
 DateOrder = Literal["", "dmy", "mdy", "ymd"]
+Writer = Literal["server", "user"]  # `written_by` of a function that no admin has approved
 
 
 class Notation(msgspec.Struct, frozen=True):
@@ -42,6 +43,7 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     refused if a migration separates the definition of one in `files` from the existing one.
     `allow_access` permits new roles and access providers that apply to existing data or secrets.
     `exported_us` is the time of the export, or None if it is unknown.
+    `function_writers` has the writer to record for some of the functions, if they are created.
     """
 
     files: dict[str, str] = {}
@@ -50,6 +52,11 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     exported: frozenset[str] = frozenset()
     allow_access: bool = False
     exported_us: int | None = None
+    function_writers: dict[str, Writer] = {}
+
+
+class RestrictedSchemaImport(SchemaImport, frozen=True, tag="schema_with_writers"):
+    """A `SchemaImport` with `function_writers`, which a member refuses if it would ignore them."""
 
 
 class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):

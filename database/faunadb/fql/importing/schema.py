@@ -10,9 +10,10 @@ the following and reports it:
 - Type errors. The database may be type checked, but the code was in use as it is.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from faunadb.errors import QueryError
+from faunadb.fql.catalog import system_collections
 from faunadb.fql.catalog.error_locations import render_errors
 from faunadb.fql.catalog.validate_schema import find_schema_errors
 from faunadb.fql.fsl.files import (
@@ -36,6 +37,7 @@ from faunadb.fql.importing.messages import (
     Notes,
     SchemaImport,
     SchemaResult,
+    Writer,
 )
 from faunadb.fql.importing.migrated import require_same_shape
 from faunadb.fql.migrations.errors import MigrationError
@@ -44,6 +46,7 @@ from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, BUILT_IN_R
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME, find_definition
 from faunadb.fql.runtime.names import is_identifier, is_legacy_name
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.values import Doc
 from faunadb.fql.schema_api.apply import store_files, write_definitions
 from faunadb.fql.typecheck.schema_changes import new_type_errors
 from faunadb.model.schema import CollectionDefinition, SystemCollection
@@ -94,6 +97,7 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
                 "Otherwise remove them from a copy of the .fsl files, or pass --no-schema.",
             )
         created = _apply(rt, files, notes)
+        _record_writers(rt, created, request.function_writers)
     for key in sorted(wanted.keys() & live.keys()):
         if key[0] == SystemCollection.COLLECTION and key[1] in request.exported:
             require_same_shape(rt, wanted[key], live[key], request.exported_us)
@@ -178,6 +182,16 @@ def _apply(rt: Runtime, files: Files, notes: Notes) -> list[Change]:
         _note_leniency(rt, change, notes)
     store_files(rt, files)
     return changes
+
+
+def _record_writers(rt: Runtime, created: Iterable[Change], writers: Mapping[str, Writer]) -> None:
+    """Replace the importing admin as the writer of the new functions that are in `writers`."""
+    for coll, name in (change.key for change in created):
+        if coll == SystemCollection.FUNCTION and name in writers:
+            found = find_definition(rt, coll, name)
+            assert found is not None, "the function was written in this transaction"
+            fields = {**found.data, "written_by": writers[name]}
+            system_collections.write(rt, Doc(coll, found.id, name=name), fields)
 
 
 def _note_leniency(rt: Runtime, change: Change, notes: Notes) -> None:

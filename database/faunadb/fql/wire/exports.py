@@ -63,6 +63,8 @@ class ExportStart(msgspec.Struct, frozen=True):
 
     `audience` is that of the access providers.
     `mode` is the database's own, without those of its ancestors.
+    `function_writers` has `written_by` for each function that an admin did not write last. It is
+    None if the member does not report it.
     """
 
     snapshot: ExportSnapshot
@@ -72,6 +74,7 @@ class ExportStart(msgspec.Struct, frozen=True):
     children: tuple[ExportedChild, ...]
     audience: str
     mode: str | None = None
+    function_writers: dict[str, str] | None = None
 
 
 class ExportDetails(msgspec.Struct, frozen=True):

@@ -48,7 +48,14 @@ from faunadb.fql.wire.result import ModuleResult, ReferenceResult
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
 from faunadb.model.limits import mode_on_path
-from faunadb.model.schema import CREDENTIALS, DATABASES, Bound, Document, database_path
+from faunadb.model.schema import (
+    CREDENTIALS,
+    DATABASES,
+    Bound,
+    Document,
+    FunctionDefinition,
+    database_path,
+)
 from faunadb.model.times import format_nanos
 from faunadb.model.values import Ref
 from faunadb.node.query.audit_record import actor_of, export_charge
@@ -148,6 +155,11 @@ def _start(rt: Runtime, current: QueryView, snapshot: ExportSnapshot) -> ExportS
         children,
         audience(current),
         mode_on_path(current.ancestors[-1:]),
+        {
+            each.name: each.written_by
+            for each in rt.schema.names.values()
+            if isinstance(each, FunctionDefinition) and each.written_by != "admin"
+        },
     )
 
 

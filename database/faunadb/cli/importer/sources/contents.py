@@ -30,7 +30,7 @@ from faunadb.cli.importer.sources.formats import (
 )
 from faunadb.cli.importer.sources.splitting import split_records
 from faunadb.cli.importer.sources.tables import find_layout
-from faunadb.fql.importing.messages import CREDENTIALS, Origin
+from faunadb.fql.importing.messages import CREDENTIALS, Origin, Writer
 from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.fql.wire.exports import FORMAT_VERSION, INCOMPLETE_FILE, DatabaseDefinition
 from faunadb.model.limits import DISABLED, READ_ONLY
@@ -82,6 +82,8 @@ class Source:
     audience: str = ""  # of the exported access providers, if the manifest has it
     mode: str | None = None
     snapshot_ts: str = ""  # identifies an export of `faunadb export`
+    # None if `faunadb export` has not recorded them. Other sources have only an admin's functions.
+    function_writers: dict[str, Writer] | None = field(default_factory=dict)
     databases: dict[str, DatabaseDefinition] = field(default_factory=dict)  # listed, by folder
     children: list[tuple[DatabaseDefinition, Source]] = field(default_factory=list)  # found
 
@@ -352,12 +354,17 @@ def _check_manifests(source: Source, manifests: list[dict[str, Any]], *, with_sc
 
 
 def _read_own_manifest(source: Source, manifests: list[dict[str, Any]]) -> None:
-    """Take the audience, the mode and the children from the manifest of `faunadb export`."""
+    """Take the fields that only the manifest of `faunadb export` has."""
     if not manifests:
         return
     if len(manifests) > 1:  # The children of one database have the same time.
         raise ImportFailed(_SEVERAL_EXPORTS)
     (manifest,) = manifests
+    try:
+        writers = manifest.get("function_writers")
+        source.function_writers = msgspec.convert(writers, dict[str, Writer] | None)
+    except msgspec.ValidationError as error:
+        raise ImportFailed(f"`function_writers` in the manifest is invalid: {error}") from None
     if "databases" not in manifest:
         source.warnings.append(
             "The version that wrote this export left out child databases. If the exported "

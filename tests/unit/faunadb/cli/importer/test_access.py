@@ -1,5 +1,7 @@
 """Roles and access providers that an import creates in a database that is in use."""
 
+import json
+
 import pytest
 
 from support.exporting import export
@@ -114,3 +116,75 @@ def test_deleted_password_of_an_existing_document_returns_only_on_request(import
 
     importer.run(folder, "--allow-access")
     assert ["1", "2", "3"] == store.data(owners)
+
+
+ADMIN_JOB = "function helper() { 0 }\n@role(admin) function job() { helper() }\n"
+CREATE_KEY = """let body = "() => { Key.create({ role: 'admin' }); 0 }"
+Function.byName("helper")!.update({ body: body }).name"""
+
+
+def export_helper(folder, who, schema=ADMIN_JOB):
+    source = EngineStore()
+    push(source, schema)
+    source.data(CREATE_KEY, who)
+    export(source, folder)
+
+
+def forget_writers(folder):
+    manifest = json.loads((folder / "manifest.json").read_text())
+    del manifest["function_writers"]
+    (folder / "manifest.json").write_text(json.dumps(manifest))
+
+
+def writers(importer):
+    copy = importer.folder / "copy"
+    export(importer.store, copy)
+    return json.loads((copy / "manifest.json").read_text())["function_writers"]
+
+
+@pytest.mark.parametrize("options", [(), ("--allow-access",)])
+def test_function_that_a_server_key_wrote_stays_restricted(importer, folder, options):
+    export_helper(folder, "server")
+
+    importer.run(folder, *options)
+
+    assert "permission_denied" == importer.store.error("job()", "server")
+    assert {"helper": "server"} == writers(importer)
+
+
+def test_function_that_an_admin_wrote_stays_approved(importer, folder):
+    export_helper(folder, "admin")
+
+    importer.run(folder)
+
+    assert 0 == importer.store.data("job()", "server")
+
+
+def test_existing_function_keeps_its_writer(importer, folder):
+    export_helper(folder, "server")
+    push(importer.store, ADMIN_JOB)
+
+    importer.run(folder)
+
+    assert {} == writers(importer)
+
+
+@pytest.mark.parametrize(
+    ("role", "writer"), [("", "server"), ("role coder { privileges Function { write } }", "user")]
+)
+def test_functions_of_an_export_without_writers_are_restricted(importer, folder, role, writer):
+    export_helper(folder, "server", ADMIN_JOB + role)
+    forget_writers(folder)
+
+    assert "does not record who wrote" in importer.run(folder).stdout
+
+    assert {"helper": writer, "job": writer} == writers(importer)
+
+
+def test_functions_of_an_export_without_writers_are_approved_on_request(importer, folder):
+    export_helper(folder, "admin")
+    forget_writers(folder)
+
+    importer.run(folder, "--allow-access")
+
+    assert 0 == importer.store.data("job()", "server")
