@@ -109,7 +109,7 @@ class ImportHarness:
             answer = self.store.import_request(request.content, who)
             content = answer["data"] if answer["status"] < 300 else {"error": answer["data"]}
             response = httpx.Response(answer["status"], json=content)
-            if request.content.startswith((b'{"action":"schema', b'{"action":"accepted"')):
+            if not request.content.startswith((b'{"action":"documents"', b'{"action":"convert"')):
                 return response
             self.batches_count += 1
             return self.after_batch(self.batches_count) or response

@@ -62,11 +62,12 @@ from faunadb.fql.importing.messages import (
     Writer,
 )
 from faunadb.fql.importing.migrated import dropped_fields
-from faunadb.fql.importing.records import RecordDecoder, exported_id
+from faunadb.fql.importing.records import RecordDecoder, exported_id, references_in
 from faunadb.fql.importing.schema import access_rules
 from faunadb.fql.wire.exports import DatabaseDefinition
 from faunadb.model.schema import SystemCollection
 from faunadb.model.times import parse_time
+from faunadb.model.values import Ref
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
@@ -279,6 +280,7 @@ class _Loader:
         # By collection, and only if the source has credentials.
         self._rejected_ids = defaultdict[str, set[int]](set)
         self._existing_ids: defaultdict[str, array[int]] = defaultdict(lambda: array("q"))
+        self._colliding = set[Ref]()  # the records whose IDs other documents have
         self._later_schemas: deque[SchemaResult] = deque()
         try:
             self._schema = self._import_schema(source.schema)
@@ -348,6 +350,8 @@ class _Loader:
 
     def load(self) -> None:
         """Send the batches of all files, several at a time, and report them in order."""
+        if not (self._options.dry_run or self._options.allow_access):
+            self._colliding = set(self._find_collisions())
         total_bytes = sum(data.file.size_bytes for data in self._source.data)
         pending: deque[tuple[_Batch, Future[_Outcomes]]] = deque()
         with ExitStack() as stack:
@@ -370,6 +374,42 @@ class _Loader:
             except BaseException:
                 self._target.stop()
                 raise
+
+    def _find_collisions(self) -> Iterator[Ref]:
+        """Compare the files with the collections that have documents, before any is written."""
+        in_use = {name for name in self._collections if not self._target.is_empty(name)}
+        files = [data for data in self._source.data if data.collection in in_use]
+        with closing(ProgressLine(sum(data.file.size_bytes for data in files))) as progress:
+            for batch in _batches(files, lambda _: (), []):
+                coll = self._schema.collections[batch.data.collection].id
+                yield from (Ref(coll, each) for each in self._colliding_ids(batch))
+                progress.show_share("Comparing IDs", batch.done_bytes, "nothing written yet")
+
+    def _colliding_ids(self, batch: _Batch) -> Iterator[int]:
+        """Yield the IDs that collide, and those of the records that cannot be compared."""
+        yield from _ids_of(batch.unusable)
+        sent = 0
+        while lines := batch.lines[sent:]:
+            if next(_ids_of(lines), None) is None:
+                return
+            header = self._header(batch.data, batch.first + sent)
+            found = self._target.collisions(header, [line.text for line in lines])
+            yield from found.ids
+            sent += found.consumed
+
+    def _with_collisions(self, header: BatchImport, lines: Sequence[Line]) -> BatchImport:
+        """Add the colliding IDs that `lines` refer to. All of them may not fit in a request."""
+        collections = self._schema.collections
+        decoder = RecordDecoder(header, collections, lambda _coll, _name: 0)
+        found = set[Ref]()
+        for line in lines:
+            with suppress(InvalidRecord):
+                found |= references_in(decoder.decode(line.text).fields) & self._colliding
+        colliding = {
+            name: frozenset(each.id for each in found if each.coll == collections[name].id)
+            for name in self._source.collections - {CREDENTIALS}
+        }
+        return msgspec.structs.replace(header, colliding_documents=colliding)
 
     def _series(self, data: DataFile) -> str:
         return f"{self._options.import_id}/{data.stem}"
@@ -459,6 +499,8 @@ class _Loader:
                 header = msgspec.structs.replace(header, accepted=_ids_among(batch.accepted, lines))
             if data.collection == CREDENTIALS:
                 header = self._with_owners(header, lines)
+            elif self._colliding:
+                header = self._with_collisions(header, lines)
             result = self._evaluate(header, [line.text for line in lines])
             if result.missing_collections:
                 self._create_collections(result.missing_collections)
@@ -510,9 +552,11 @@ class _Loader:
 
 
 def _ids_among(ascending: Sequence[int], lines: Sequence[Line]) -> frozenset[int]:
-    return _among(
-        ascending, (each for line in lines if (each := exported_id(line.text)) is not None)
-    )
+    return _among(ascending, _ids_of(lines))
+
+
+def _ids_of(lines: Iterable[Line]) -> Iterator[int]:
+    return (each for line in lines if (each := exported_id(line.text)) is not None)
 
 
 def _among(ascending: Sequence[int], ids: Iterable[int]) -> frozenset[int]:

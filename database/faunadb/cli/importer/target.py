@@ -22,6 +22,8 @@ from faunadb.fql.importing.messages import (
     AcceptedPage,
     BatchImport,
     BatchResult,
+    Collisions,
+    ComparedImport,
     ConvertedImport,
     SchemaImport,
     SchemaResult,
@@ -96,6 +98,13 @@ class Target(ClusterClient):
                     "use the command of the cluster's version."
                 ) from None
             raise
+
+    def collisions(self, batch: BatchImport, lines: Sequence[bytes]) -> Collisions:
+        header = ComparedImport(**msgspec.structs.asdict(batch))
+        return self.post_json(PATH, b"\n".join([msgspec.json.encode(header), *lines]), Collisions)
+
+    def is_empty(self, collection: str) -> bool:
+        return bool(self.query("Collection(name).all().isEmpty()", {"name": collection})["data"])
 
     def has_child(self, name: str) -> bool:
         return bool(self.query("Database.byName(name).exists()", {"name": name})["data"])

@@ -32,6 +32,7 @@ from faunadb.fql.importing.messages import (
     FILE_CHANGED,
     BatchImport,
     BatchResult,
+    Collisions,
     Duplicate,
     InvalidRecord,
     NoteKind,
@@ -39,8 +40,9 @@ from faunadb.fql.importing.messages import (
 )
 from faunadb.fql.importing.migrated import MIGRATE_EXPORT, lacks_migration
 from faunadb.fql.importing.receipts import RECEIPTS, put_receipt, receipt_id
-from faunadb.fql.importing.records import Record, RecordDecoder
+from faunadb.fql.importing.records import Record, RecordDecoder, exported_id, references_in
 from faunadb.fql.importing.schema import collection_shapes
+from faunadb.fql.importing.values import DELETED_COLLECTION_ID
 from faunadb.fql.runtime.documents import find_definition
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.storable import path_text
@@ -54,7 +56,7 @@ from faunadb.model.schema import (
     IndexStatus,
 )
 from faunadb.model.value_codec import encode_value
-from faunadb.model.values import Fields, Ref, Time, nested_values
+from faunadb.model.values import Fields, Ref, Time, Value
 from faunadb.text import MESSAGE
 
 WRITTEN_BYTES_MAX = 2 * 1024 * 1024  # A batch ends with the record that exceeds this.
@@ -124,6 +126,22 @@ def import_batch(
         add_accepted(view, definition, batch.series, batch_id, ttls)
     result.duplicates = sorted(writer.duplicates)
     return result
+
+
+def find_collisions(
+    rt: Runtime, view: ImportView, batch: BatchImport, lines: Sequence[bytes]
+) -> Collisions:
+    """Return the IDs in a batch that documents with other content have. Raises `QueryError`.
+
+    A record that this batch has imported before does not collide, even if its document has changed.
+    """
+    definition = target_collection(rt, batch.collection)
+    receipt = view.get(RECEIPTS, receipt_id(definition, [batch.key, batch.origin], lines))
+    result = BatchResult(consumed=len(lines)) if receipt is None else _stored_result(receipt)
+    writer = _BatchWriter(rt, view, definition, batch, result)
+    positions = range(len(lines)) if receipt is None else result.rejects
+    ids = (writer.colliding_id(lines[position]) for position in positions)
+    return Collisions(result.consumed, [each for each in ids if each is not None])
 
 
 def target_collection(rt: Runtime, name: str) -> CollectionDefinition:
@@ -213,6 +231,12 @@ class _BatchWriter:
             if name in shapes
             for each in ids
         }
+        self._colliding_documents = {  # with the names of their collections
+            Ref(shapes[name].id, each): name
+            for name, ids in batch.colliding_documents.items()
+            if name in shapes
+            for each in ids
+        }
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
@@ -227,6 +251,17 @@ class _BatchWriter:
             self._result.rejects[position] = str(error)[:REASON_CHARACTERS_MAX]
         else:
             self._result.rejects.pop(position, None)
+
+    def colliding_id(self, line: bytes) -> int | None:
+        """Return the ID of a record if a document that differs from the record has it."""
+        doc_id = exported_id(line)
+        if doc_id is None or (existing := self._find(doc_id)) is None:
+            return None
+        try:
+            self._require_same(existing, self.decoder.decode(line))
+        except InvalidRecord:
+            return doc_id
+        return None
 
     def recheck(self, position: int, line: bytes) -> None:
         """Compare the database with a record that an earlier request has accepted."""
@@ -283,10 +318,41 @@ class _BatchWriter:
         )
 
     def _references(self, fields: Fields) -> set[Ref]:
-        values = nested_values([fields["document"] if self._is_credential else fields])
-        return {
-            each for each in values if type(each) is Ref and each.coll >= schema.USER_COLLECTION_MIN
-        }
+        return references_in(fields["document"] if self._is_credential else fields)
+
+    def _require_same(self, existing: Document, record: Record) -> None:
+        """Raise `InvalidRecord` unless the stored document has the content of `record`."""
+        stored: Value = existing.data
+        if not record.is_exported:  # Defaults may have added fields.
+            stored = {name: existing.data.get(name) for name in record.fields}
+        fields = record.fields
+        is_same = stored == fields or (
+            encode_value(self._as_exported(stored)) == encode_value(fields)  # NaN
+        )
+        if not is_same or (record.is_exported and existing.ttl != record.ttl):
+            raise InvalidRecord(f"another document with the ID {existing.id} exists, and was kept")
+
+    def _as_exported(self, value: Value) -> Value:
+        """Return a value with one ID for all deleted collections, which an export cannot name."""
+        match value:
+            case dict():
+                return {name: self._as_exported(item) for name, item in value.items()}
+            case list():
+                return [self._as_exported(item) for item in value]
+            case Ref() if value.coll >= schema.USER_COLLECTION_MIN:
+                exists = value.coll in self._rt.schema.collections
+                return value if exists else Ref(DELETED_COLLECTION_ID, value.id)
+        return value
+
+    def _require_own_references(self, record: Record) -> None:
+        """Raise `InvalidRecord` if a reference would lead to a document that is not its target."""
+        colliding = self._colliding_documents
+        if colliding and (found := colliding.keys() & self._references(record.fields)):
+            name, doc_id = min((colliding[each], each.id) for each in found)
+            raise InvalidRecord(
+                f"it refers to the ID {doc_id} in {name}, whose record was rejected, and another "
+                "document may have that ID. If it is the same document, pass --allow-access."
+            )
 
     def _add(self, record: Record) -> None:
         view = self._view
@@ -297,7 +363,7 @@ class _BatchWriter:
             has_lost_reference = self._has_lost_reference(existing, record)
             if not (has_lost_reference and self._is_credential):
                 result.dangling += has_lost_reference
-                _require_same(existing, record)
+                self._require_same(existing, record)
                 result.existing += 1
                 self.accepted[record.id] = existing.ttl
                 if record.is_exported:
@@ -313,6 +379,7 @@ class _BatchWriter:
             result.repeated += 1
             result.deleted += 1
             return
+        self._require_own_references(record)
         doc_id = view.free_id(coll) if record.id is None else record.id
         try:
             ttl = (self._put_exported if record.is_exported else self._create)(doc_id, record)
@@ -378,16 +445,6 @@ class _BatchWriter:
 def _definition_id(rt: Runtime, coll: int, name: str) -> int | None:
     found = find_definition(rt, coll, name)
     return None if found is None else found.id
-
-
-def _require_same(existing: Document, record: Record) -> None:
-    """Raise `InvalidRecord` unless the stored document has the content of `record`."""
-    stored = existing.data
-    if not record.is_exported:  # Defaults may have added fields.
-        stored = {name: stored.get(name) for name in record.fields}
-    is_same = stored == record.fields or encode_value(stored) == encode_value(record.fields)  # NaN
-    if not is_same or (record.is_exported and existing.ttl != record.ttl):
-        raise InvalidRecord(f"another document with the ID {existing.id} exists, and was kept")
 
 
 def _reason(error: QueryError) -> str:

@@ -8,11 +8,17 @@ import msgspec
 
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.importing.accepted_ids import accepted_page
-from faunadb.fql.importing.batches import ImportView, import_batch, target_collection
+from faunadb.fql.importing.batches import (
+    ImportView,
+    find_collisions,
+    import_batch,
+    target_collection,
+)
 from faunadb.fql.importing.messages import (
     RECORDS_MAX,
     AcceptedIds,
     BatchImport,
+    ComparedImport,
     ConvertedImport,
     RestrictedSchemaImport,
     SchemaImport,
@@ -25,7 +31,14 @@ from faunadb.fql.schema_api.endpoints import schema_error_message
 
 # A response with this status is successful, but its writes are discarded like those of an error.
 NOT_APPLIED = 202
-_Header = SchemaImport | RestrictedSchemaImport | AcceptedIds | BatchImport | ConvertedImport
+_Header = (
+    SchemaImport
+    | RestrictedSchemaImport
+    | AcceptedIds
+    | BatchImport
+    | ConvertedImport
+    | ComparedImport
+)
 _header_decoder: msgspec.json.Decoder[_Header] = msgspec.json.Decoder(_Header)
 
 
@@ -45,6 +58,8 @@ def handle_import(
         if isinstance(request, AcceptedIds):
             coll = target_collection(rt, request.collection)
             return 200, msgspec.json.encode(accepted_page(view, coll, request))
+        if isinstance(request, ComparedImport):
+            return 200, msgspec.json.encode(find_collisions(rt, view, request, lines))
         result = import_batch(rt, view, request, lines)
         return NOT_APPLIED if result.missing_collections else 200, msgspec.json.encode(result)
     except (InvalidRequest, QueryError) as error:

@@ -86,6 +86,8 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
       document may have the ID.
     - `existing_documents` has IDs by collection too. They get no credential, because one may have
       been deleted to revoke access.
+    - `colliding_documents` has IDs by collection that other documents have in this database. A
+      record that refers to one is rejected.
     - `dropped` are the fields that the exported collection had dropped before the export.
     - `types` has the type to convert each field to, by a path such as `a.b`. With `has_hashed_ids`,
       a value that becomes a reference is the `_id` of a MongoDB document.
@@ -112,6 +114,7 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     notations: dict[str, Notation] = {}
     existing_documents: dict[str, frozenset[int]] = {}
     dropped: frozenset[str] = frozenset()
+    colliding_documents: dict[str, frozenset[int]] = {}
 
 
 class ConvertedImport(BatchImport, frozen=True, tag="convert"):
@@ -120,6 +123,20 @@ class ConvertedImport(BatchImport, frozen=True, tag="convert"):
     It is handled like any other. A member with other rules of conversion does not know its action,
     and therefore refuses the batch instead of storing other values.
     """
+
+
+class ComparedImport(BatchImport, frozen=True, tag="compare"):
+    """The header of a batch that is only compared with the database."""
+
+
+class Collisions(msgspec.Struct, frozen=True):
+    """The response to `ComparedImport`: the IDs of the records that other documents have.
+
+    It covers the first `consumed` records. The client sends the rest as another batch.
+    """
+
+    consumed: int
+    ids: list[int]
 
 
 class NoteKind(StrEnum):

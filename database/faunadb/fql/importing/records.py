@@ -32,7 +32,7 @@ from faunadb.fql.importing.values import DELETED_COLLECTION_ID, ValueDecoder, pa
 from faunadb.model.field_types import ANY, ObjectOf, admits
 from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.model.times import parse_time
-from faunadb.model.values import LONG_MAX, LONG_MIN, Fields, Ref, Time
+from faunadb.model.values import LONG_MAX, LONG_MIN, Fields, Ref, Time, Value, nested_values
 
 _STRINGS = frozenset({str})
 _ROW_ID = re.compile(r"(0|[1-9][0-9]{0,18})(?:\.0)?")  # pandas writes 7.0 in a column with a gap.
@@ -47,6 +47,12 @@ class Record(msgspec.Struct, frozen=True, gc=False):
     ttl: Time | None
     ts_us: int | None
     is_exported: bool
+
+
+def references_in(value: Value) -> set[Ref]:
+    """Return the references into user-defined collections at any depth of a value."""
+    values = nested_values([value])
+    return {each for each in values if type(each) is Ref and each.coll >= USER_COLLECTION_MIN}
 
 
 def exported_collection(json: object) -> str | None:
