@@ -22,7 +22,7 @@ from faunadb.fql.syntax.nodes import (
 )
 from faunadb.fql.syntax.parser import parse_schema_type
 from faunadb.fql.syntax.unparse import unparse
-from faunadb.model.field_types import ANY, FieldType, ObjectOf, admits
+from faunadb.model.field_types import ANY, FieldType, ObjectOf, OneOf, admits
 from faunadb.model.migration_steps import FieldPath
 
 
@@ -51,6 +51,13 @@ class Declaration(msgspec.Struct, frozen=True):
     @property
     def is_nullable(self) -> bool:
         return admits(self.type, None)
+
+
+def object_types(field_type: FieldType) -> list[ObjectOf]:
+    """Return the type if it is an object type, or the object types in it if it is a union."""
+    if isinstance(field_type, OneOf):
+        return [found for member in field_type.members for found in object_types(member)]
+    return [field_type] if isinstance(field_type, ObjectOf) else []
 
 
 def declare_document(resolve: CollectionResolver, definition: Mapping[str, Any]) -> Declaration:

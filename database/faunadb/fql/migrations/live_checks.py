@@ -7,10 +7,10 @@ presume to exist must be in the live schema, and the wildcards must correspond.
 from collections.abc import Iterator
 from itertools import count
 
-from faunadb.fql.migrations.declarations import Declaration
+from faunadb.fql.migrations.declarations import Declaration, object_types
 from faunadb.fql.migrations.errors import Pointer, Problem, Suggestion, format_path
 from faunadb.fql.migrations.lineage import Field, Lineage, Wildcard
-from faunadb.model.field_types import NULL, OneOf, contains
+from faunadb.model.field_types import NULL, FieldType, OneOf, admits, contains
 from faunadb.model.migration_steps import FieldPath
 
 _INCOMPATIBLE = Problem("Submitted schema is not compatible with the live schema")
@@ -72,16 +72,46 @@ def _check_live_field(
             ),
         )
     elif not contains(field.initial_type, live.type):
-        hint = "Add a migration to split the invalid types into another field"
-        split = Suggestion(hint, steps=(f"split {path} -> {path}, .tmp",))
         required = _requiring_steps(live, declaration, lineage)
+        added = list(_new_required_members((name,), live.type, field.initial_type))
         location = (name,) if name in lineage.submitted.members else _submitted_path(field)
         yield Problem(
             f"Field `{path}` of type `{declaration.type_text}` "
             f"does not match the live type `{live.type_text}`",
             ("types", *location) if location else (),
-            (required or split,),
+            (required,) if required else _optional_members(added) or _split_steps(path),
         )
+
+
+def _new_required_members(path: FieldPath, live: FieldType, new: FieldType) -> Iterator[FieldPath]:
+    """Yield the required fields, at any depth of the object type `new`, that `live` cannot have."""
+    match object_types(live), object_types(new):
+        case [before], [after]:
+            for name, member in after.fields.items():
+                if name in before.fields:
+                    yield from _new_required_members((*path, name), before.fields[name], member)
+                elif before.rest is None and not admits(member, None):
+                    yield (*path, name)
+
+
+def _optional_members(paths: list[FieldPath]) -> tuple[Suggestion, ...]:
+    return tuple(
+        Suggestion(
+            f"Define `{format_path(path)}` as optional, and fill it with `faunadb bulk update`"
+        )
+        for path in paths
+    )
+
+
+def _split_steps(path: str) -> tuple[Suggestion, ...]:
+    hint = "Add a migration to split the invalid types into another field"
+    return (
+        Suggestion(hint, steps=(f"split {path} -> {path}, .tmp",)),
+        Suggestion(
+            "With that `split`, define `tmp: Any` to keep the values that do not fit. An object "
+            "moves there as a whole, and `drop .tmp` erases it"
+        ),
+    )
 
 
 def _requiring_steps(live: Declaration, new: Declaration, lineage: Lineage) -> Suggestion | None:

@@ -5,7 +5,7 @@ These checks do not need the live schema, so they also apply to new and empty co
 
 from collections.abc import Iterator
 
-from faunadb.fql.migrations.declarations import Declaration
+from faunadb.fql.migrations.declarations import Declaration, object_types
 from faunadb.fql.migrations.errors import Problem, Suggestion, format_path
 from faunadb.fql.migrations.lineage import Field, Lineage, Operand, Operation, Wildcard
 from faunadb.fql.migrations.statements import Statement
@@ -18,8 +18,27 @@ def check_statements(lineage: Lineage) -> list[Problem]:
     """Return the problems of all statements, in the order of the statements."""
     problems: list[Problem] = []
     for operation in lineage.operations:
-        problems += _check(operation, lineage)
+        if found := list(_check(operation, lineage)):
+            problems += list(_inside_unions(operation)) or found
     return problems
+
+
+def _inside_unions(operation: Operation) -> Iterator[Problem]:
+    """Yield a problem for each path that leads into an optional object, or one in a union."""
+    for operand in operation.operands:
+        for depth, outer in enumerate(operand.ancestors, 1):
+            declared = None if outer.split_into else outer.declaration
+            if declared is not None and not declared.is_object and object_types(declared.type):
+                path = format_path(operand.path)
+                yield _problem(
+                    operation.statement,
+                    f"Cannot migrate field `{path}`, as `{format_path(operand.path[:depth])}` is "
+                    "optional or a union, and a migration cannot change the fields inside it",
+                    Suggestion(
+                        f"Remove this step, keep the existing fields, and define `{path}` as "
+                        "optional. Then change the values with `faunadb bulk update`"
+                    ),
+                )
 
 
 def _check(operation: Operation, lineage: Lineage) -> Iterator[Problem]:
@@ -225,7 +244,9 @@ def _check_move(operation: Operation) -> Iterator[Problem]:
         message = f"Cannot move field `{old}` out of a struct with a wildcard definition"
         yield _problem(statement, message)
     elif not _has_destination(target, statement):
-        yield _problem(statement, f"Cannot move field `{old}`, as it is not in the live schema")
+        define = Suggestion(f"Define the target `{new}` in the submitted schema", here)
+        message = f"Cannot move field `{old}`, as it is not in the live schema"
+        yield _problem(statement, message, define)
     elif not _is_removable(source) and source.ancestors[-1].dropped_by is None:
         reason = "object was removed" if _is_parent_removed(source) else "value is not an object"
         yield _problem(statement, f"Cannot move field `{old}`, as the parent {reason}.")
