@@ -9,7 +9,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.documents.type_conversion import collection_resolver
 from faunadb.fql.importing.records import Record
 from faunadb.fql.migrations.declarations import declare_document
-from faunadb.fql.migrations.errors import MigrationError
+from faunadb.fql.migrations.errors import MigrationError, SharedFillValue
 from faunadb.fql.migrations.planner import Definition, plan_migration
 from faunadb.fql.migrations.statements import parse_statements
 from faunadb.fql.runtime.state import Runtime
@@ -55,6 +55,8 @@ def _converts(rt: Runtime, before: Definition, after: Definition) -> bool:
         steps = plan_migration(rt, after, before, has_documents=True)
     except MigrationError:
         return False  # They have already been applied, or `after` is the older definition.
+    except SharedFillValue:
+        return True
     return not all(
         isinstance(step, MoveConflicts) or (isinstance(step, Add) and step.value is None)
         for step in steps

@@ -78,6 +78,20 @@ class MigrationError(QueryError):
         return MESSAGE.join("\n", (render_diagnostic(one, source) for one in diagnostics))
 
 
+class SharedFillValue(QueryError):
+    """A migration would give all documents one value that is meant to differ for each."""
+
+    def __init__(self, path: FieldPath) -> None:
+        name = format_path(path)
+        super().__init__(
+            "invalid_schema",
+            f"The default or backfill of `{name}` generates an ID or a UUID, but a migration "
+            "computes one value for all existing documents. Add the field as optional and without "
+            "a default, fill it with `faunadb bulk update`, and then add the default. To make the "
+            f"filled field required, give its `split` a constant `backfill {name}`.",
+        )
+
+
 def _render_without_file(problem: Problem, definition: Mapping[str, Any]) -> Iterator[str]:
     source, span = _signature_location(problem.at, definition)
     yield from render_diagnostic(Diagnostic(problem.message, span), source).split("\n")

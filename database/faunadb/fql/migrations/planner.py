@@ -7,7 +7,7 @@ Statements that were already applied may stay in the list. The new statements st
 longest prefix of the new list that is a suffix of the old list.
 
 Backfill values and the defaults of added fields are evaluated here, once for all documents. They
-may call `Time.now()` but may not read.
+may call `Time.now()` but may not read, or generate an ID or a UUID.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.documents.type_conversion import collection_resolver
 from faunadb.fql.migrations.declarations import declare_document
-from faunadb.fql.migrations.errors import MigrationError
+from faunadb.fql.migrations.errors import MigrationError, SharedFillValue
 from faunadb.fql.migrations.lineage import trace
 from faunadb.fql.migrations.live_checks import check_live_schema
 from faunadb.fql.migrations.statement_checks import check_statements
@@ -39,7 +39,8 @@ def plan_migration(
 ) -> tuple[Step, ...]:
     """Return the steps that lead from the definition `before` (None if it is new) to `after`.
 
-    Raises `MigrationError`, or `invalid_schema` if a backfill or default value has the wrong type.
+    Raises `MigrationError`, `SharedFillValue`, or `invalid_schema` if a backfill or default value
+    has the wrong type.
     """
     parts = "fields", "wildcard", "migrations"
     if before is not None and all(after.get(part) == before.get(part) for part in parts):
@@ -75,6 +76,7 @@ def _evaluate_default(rt: Runtime, default: FillValue) -> Value:
     rt.effect_limit = min(rt.effect_limit, OBSERVATION)
     rt.effect_scope = "migrations"
     source = f"*field:{'.'.join(default.path)}*"
+    unique_values = rt.unique_values
     found: Any = None
     try:
         found = rt.call(Lambda(rt.compiler.expression(default.text, source), []), [])
@@ -88,6 +90,8 @@ def _evaluate_default(rt: Runtime, default: FillValue) -> Value:
     finally:
         rt.effect_limit = limit
         rt.effect_scope = place
+    if rt.unique_values != unique_values:
+        raise SharedFillValue(default.path)
     if not admits(default.field_type, stored):
         reason = f"Value has type {type_name(found)}, which the field does not admit."
         raise _conversion_error(default, "backfill value", reason)

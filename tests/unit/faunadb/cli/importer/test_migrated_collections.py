@@ -182,3 +182,14 @@ def test_older_record_without_a_time_is_rejected(importer, folder, tmp_path):
     importer.run(write_export(tmp_path / "script", {"Post": [record]}), status=3)
 
     assert [] == posts(importer.store)
+
+
+def test_export_with_a_generated_default_imports_and_is_compared(importer, folder):
+    keyed = "collection A { n: Int; key: String = UUID.random(); migrations { add .key } }"
+    document = tagged("A", 1, n={"@int": "1"}, key="k")
+    write_export(folder, {"A": [document]}, keyed)
+    importer.run(folder)
+
+    write_export(folder, {}, "collection A { n: Int }")
+
+    assert "other fields or migrations" in importer.run(folder, status=1).stderr
