@@ -30,6 +30,10 @@ from faunadb.node.overload.pacer import pause_for_share_s
 
 PAUSE_S_MAX = 10.0  # The time of a batch can include a failover.
 _FORMS = "Write --where like '.total > 10', and --set like '{ total: doc.total + 1 }'."
+_UNSEEN = (
+    " A dry run tries each batch without the changes of the earlier ones. If this failure depends "
+    "on them, as a unique constraint can, it may not occur in a real run."
+)
 
 
 @dataclass(frozen=True)
@@ -139,6 +143,9 @@ class _Run(ClusterClient):
                 f"{error.message} Check the output of that command. Repeating this one could "
                 "apply the change a second time."
             )
+        if self._options.dry_run:
+            outcome = f"Nothing was changed. {self.summary(progress)} before this batch."
+            return RequestFailed(f"{error.message}\n{outcome}{_UNSEEN if progress.changed else ''}")
         return RequestFailed(
             f"{error.message}\nThis batch was not applied. {self.summary(progress)} before it. "
             f"Remove the cause first. {self.advice} With another --where or --set, the change "

@@ -287,3 +287,18 @@ def test_only_a_delete_is_admitted_by_a_full_cluster(
     admitted.clear()
     server.run("delete", "A", "--where", ".n > 4")
     assert [True] * REQUESTS == admitted
+
+
+@pytest.mark.parametrize(("value", "may_depend"), [("doc.n - 1", True), ("doc.n + 1", False)])
+def test_failed_dry_run_tells_whether_earlier_batches_matter(
+    server: Server, *, value: str, may_depend: bool
+) -> None:
+    server.store.data("A.definition.update({ constraints: [{ unique: ['n'] }] })")
+    update = "update", "A", "--all", "--set", f"{{ n: {value} }}"
+
+    output = server.run(*update, "--dry-run", status=1)
+
+    assert may_depend == ("may not occur in a real run" in output)
+    assert "Nothing was changed" in output
+    assert "resume" not in output
+    server.run(*update, status=0 if may_depend else 1)
