@@ -469,14 +469,17 @@ class _Loader:
         types = choices.types_of(data.collection)
         variant = choices.variant(data.collection)
         reading = self._readings.get(data.key, Reading())
+        # A compressed copy has other keys, so it counts as another version of the same file.
+        name = data.file.name.removesuffix(".gz")
+        compression = data.file.name.removeprefix(name)
         is_unchanged = data.format.kind in ("export", "v4") and not types
         return (BatchImport if is_unchanged else ConvertedImport)(
             data.collection,
             f"{import_id}/{data.key}{variant}/{first}",
             data.origin,
             reading.columns,
-            file=f"{import_id}/{data.file.name}" if choices.collection else "",
-            digest=data.digest and data.digest + variant + reading.variant,
+            file=f"{import_id}/{name}" if choices.collection else "",
+            digest=data.digest and data.digest + variant + reading.variant + compression,
             series=self._series(data),
             types=types,
             has_hashed_ids=data.format.kind == "mongodb",
@@ -536,8 +539,8 @@ class _Loader:
                     "loading it again would duplicate those that lack an ID in either version. Put "
                     "only the corrected or new rows into a file with another name. To load every "
                     "row anyway, pass a new --import-id. Other options for reading it, such as "
-                    "--type or --decimal, also count as a change. To apply them, delete the "
-                    "collection first."
+                    "--type or --decimal, and compression also count as a change. To apply other "
+                    "options, delete the collection first."
                 ) from None
             if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
                 raise

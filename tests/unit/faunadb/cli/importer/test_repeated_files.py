@@ -1,5 +1,6 @@
 """Plain files that are imported into a collection that already has rows."""
 
+import gzip
 import json
 
 import pytest
@@ -137,3 +138,16 @@ def test_files_of_one_import_agree_on_a_type(importer, folder):
 
     importer.run(folder, "--collection=A", "--type=n=String")
     assert ["01234", "89073"] == values(importer)
+
+
+@pytest.mark.parametrize("names", [("a.csv", "a.csv.gz"), ("a.csv.gz", "a.csv")])
+def test_compressed_copy_does_not_duplicate_rows(importer, names):
+    (importer.folder / "a.csv").write_bytes(b"n\n1\n")
+    (importer.folder / "a.csv.gz").write_bytes(gzip.compress(b"n\n1\n"))
+    first, second = (importer.folder / name for name in names)
+    importer.run(first, "--collection=A")
+
+    assert "has changed" in importer.run(second, "--collection=A", status=1).stderr
+
+    importer.run(first, "--collection=A")
+    assert [1] == values(importer)
