@@ -45,6 +45,8 @@ def _walk(folder: Path, prefix: str, suffix: str) -> Iterator[tuple[str, str]]:
             name = prefix + path.name
             if path.is_dir():
                 yield from _walk(path, f"{name}/", suffix)
+            elif name.lower().endswith(suffix) and not name.endswith(suffix):
+                raise click.ClickException(f"cannot use {path}: rename it to end in {suffix}.")
             elif name.endswith(suffix) and (text := path.read_bytes().decode("utf-8-sig")).strip():
                 if "\r" in text.strip() and "\n" not in text:  # Only a line feed ends a comment.
                     raise click.ClickException(

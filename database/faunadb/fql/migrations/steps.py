@@ -33,12 +33,14 @@ class StepSummary(msgspec.Struct, frozen=True):
 
     `values` holds the fill expression of each field that an `add` or `split` creates, or None.
     `names` holds the target types of a `split`, or the fields that a `move_wildcard` keeps.
+    `displaced` are the targets of a `move` or `split` at which a wildcard may have allowed a value.
     """
 
     kind: str
     paths: tuple[FieldPath, ...] = ()
     values: tuple[str | None, ...] = ()
     names: tuple[str, ...] = ()
+    displaced: tuple[str, ...] = ()
 
 
 def build_steps(lineage: Lineage, evaluate: Callable[[FillValue], Value]) -> Iterator[Step]:
@@ -106,13 +108,20 @@ def build_summaries(lineage: Lineage) -> Iterator[StepSummary]:
         elif kind == "split":
             values = tuple([field.fill_value for field in fields[1:]])
             types = tuple([field.type_text for field in fields[1:]])
-            yield StepSummary(kind, paths, values, types)
+            yield StepSummary(kind, paths, values, types, _displaced(operation))
         elif kind == "move_wildcard":
             yield StepSummary(kind, paths, names=_defined_names(operation))
         elif kind != "backfill":
-            yield StepSummary(kind, paths)
+            yield StepSummary(kind, paths, displaced=_displaced(operation))
         if kind == "move" and (refilled := _refilled_source(operation)) is not None:
             yield StepSummary("add", paths[:1], (refilled.fill_value,))
+
+
+def _displaced(operation: Operation) -> tuple[str, ...]:
+    if operation.wildcard is not Wildcard.PRESENT:
+        return ()
+    paths = operation.statement.paths
+    return tuple([path[0] for path in paths[1:] if len(path) == 1 and path != paths[0]])
 
 
 def _refilled_source(move: Operation) -> Field | None:

@@ -87,6 +87,7 @@ def _describe(
     assert isinstance(live, CollectionDefinition)
     yield from _describe_migrations(live, before, after)
     yield from _describe_renames(live, before, after, readers)
+    yield from _describe_takeovers(live, before, after, readers)
     if shortens_history(before, after):
         yield f"shorten the history of collection `{name}`"
     if shortens_ttl(before, after):
@@ -111,6 +112,25 @@ def _describe_renames(
             field = f"field `{path_text(path)}` from collection `{live.name}`"
             result = "with other values" if path in refilled else "as null"
             yield f"take {field}, which {' and '.join(labels)} may still read {result}"
+
+
+def _describe_takeovers(
+    live: CollectionDefinition, before: Fields, after: Fields, readers: FieldReaders
+) -> Iterator[str]:
+    """Describe the undefined fields that code already reads, and whose names get other values."""
+    if live.fields and live.wildcard is None:
+        return
+    statements = unapplied(parse_statements(after), parse_statements(before))
+    moves = [each.paths for each in statements if each.kind in ("move", "split")]
+    names = {target[0] for _, *targets in moves for target in targets}
+    names |= set(after.get("computed_fields") or ())
+    for name in sorted(names - {field.name for field in live.fields} - live.computed_field_names):
+        earlier = readers.earlier.of(before, (name,))
+        if labels := [each for each in readers.of(after, (name,)) if each in earlier]:
+            yield (
+                f"replace the undefined field `{path_text((name,))}` of collection `{live.name}`, "
+                f"which {' and '.join(labels)} may still read with other values"
+            )
 
 
 def _describe_migrations(

@@ -97,6 +97,9 @@ def _body(change: Change, migrated: Sequence[StepSummary]) -> Iterator[str]:
         yield "* Defined fields:"
         for step in migrated:
             yield from _STEP_FORMATTERS[step.kind](step)
+            for field in step.displaced:
+                old_path, new_path = _quote_path((field,)), _quote_path((f"_{field}",))
+                yield f"  - a wildcard value in field {old_path} may move to field {new_path}"
         yield ""
     for group in ("", *_GROUPS):
         if group in groups:

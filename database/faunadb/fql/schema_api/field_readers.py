@@ -60,6 +60,12 @@ class FieldReaders:
         return sorted(labels)
 
     @cached_property
+    def earlier(self) -> FieldReaders:
+        """The code as it is before the changes."""
+        undone = [Change(each.key, each.after, each.before) for each in self._changes]
+        return FieldReaders(self._rt, undone)
+
+    @cached_property
     def _definitions(self) -> Definitions:
         found = live_definitions(self._rt) | {each.key: each.after for each in self._changes}
         return {key: fields for key, fields in found.items() if fields is not None}

@@ -7,6 +7,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.nodes import children
 
 _PATH_METHODS = ("select", "hasPath")  # of `Object`
+_LISTING_METHODS = ("keys", "values", "entries")  # Other types have these names too.
 
 
 class FieldRead(NamedTuple):
@@ -47,6 +48,8 @@ def field_reads(function: nodes.Lambda | nodes.ShortLambda) -> frozenset[FieldRe
                     origin = variable_of(index), holder_of(index)
                     reads.add(FieldRead(None, is_argument, variable, *origin))
                 case nodes.Method(name) if name in _PATH_METHODS:
+                    reads.add(FieldRead(None))
+                case nodes.Method(name) if name in _LISTING_METHODS and variable == "Object":
                     reads.add(FieldRead(None))
             if not isinstance(link, nodes.Bang):
                 variable, is_argument = None, False

@@ -237,6 +237,53 @@ def test_rename_needs_consent_for_an_indirect_reader(
     assert reader is None or f"which {reader} may still read as null" in output
 
 
+@pytest.mark.parametrize("method", ["keys", "values", "entries"])
+def test_rename_needs_consent_if_code_lists_the_fields(server: Server, method: str) -> None:
+    server.store = EngineStore(typechecked=False)
+    before, after = RENAMES[0]
+    role = ROLE % f"!Object.{method}(n).includes('blocked')"
+    server.push(f"collection Note {{ {before} }}\n{role}")
+
+    output = server.push(f"collection Note {{ {after} }}\n{role}", status=1)
+
+    assert "which role `member` may still read as null" in output
+
+
+TAKEOVERS = [
+    "a: Any; compute blocked = (_ => false)",
+    "blocked: Any; migrations { move .a -> .blocked }",
+    "a: Int?; blocked: Any; migrations { split .a -> .a, .blocked }",
+]
+
+
+@pytest.mark.parametrize("after", TAKEOVERS)
+@pytest.mark.parametrize("was_read", [False, True])
+def test_field_that_takes_the_name_of_wildcard_values_needs_consent_if_they_are_read(
+    server: Server, *, after: str, was_read: bool
+) -> None:
+    server.push(f"collection Note {{ a: Any; *: Any }}\n{BLOCKED * was_read}")
+
+    output = server.push(f"collection Note {{ *: Any; {after} }}\n{BLOCKED}", status=int(was_read))
+
+    assert was_read == ("which role `member` may still read with other values" in output)
+
+
+@pytest.mark.parametrize("after", TAKEOVERS[1:])
+def test_diff_names_the_wildcard_values_that_a_step_renames(server: Server, after: str) -> None:
+    server.push("collection Note { a: Any; *: Any }")
+    server.store.data("Note.create({ a: 'new', blocked: true })")
+
+    output = server.push(f"collection Note {{ *: Any; {after} }}")
+
+    assert "a wildcard value in field `.blocked` may move to field `._blocked`" in output
+
+
+def test_schema_file_with_an_upper_case_suffix_is_refused(server: Server) -> None:
+    server.write("collection B {}\n", "other.FSL")
+
+    assert "other.FSL" in server.push(PLAIN, status=1)
+
+
 def test_rename_needs_consent_if_a_role_reaches_it_through_new_functions(server: Server) -> None:
     before, after = RENAMES[0]
     server.push(f"collection Note {{ {before} }}\n{ELSEWHERE}{BLOCKED}")
