@@ -46,6 +46,7 @@ from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.cli.output import ProgressLine, show_result
 from faunadb.fql.fsl.files import InvalidSchemaFiles, parse_files
+from faunadb.fql.importing.access import presumed_writers
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     FILE_CHANGED,
@@ -55,21 +56,30 @@ from faunadb.fql.importing.messages import (
     ConvertedImport,
     InvalidRecord,
     Notation,
+    RestrictedSchemaImport,
     SchemaImport,
     SchemaResult,
+    Writer,
 )
 from faunadb.fql.importing.migrated import dropped_fields
-from faunadb.fql.importing.records import RecordDecoder, exported_id
+from faunadb.fql.importing.records import RecordDecoder, exported_id, references_in
 from faunadb.fql.importing.schema import access_rules
 from faunadb.fql.wire.exports import DatabaseDefinition
 from faunadb.model.schema import SystemCollection
 from faunadb.model.times import parse_time
+from faunadb.model.values import Ref
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
 SURVEYED_PER_BATCH = 20  # after the first batch of a Fauna export, or of rows with fixed types
 INCOMPLETE = 3  # The exit status if the summary has a problem, such as a rejected record.
 _NUMBERS = re.compile(rb"[0-9]{1,19}")
+_UNKNOWN_WRITERS = (
+    "The export does not record who wrote its functions, so new ones count as not written by an "
+    "admin, and may be denied access that they had. Review them, and approve them as an admin with "
+    "`Function.all().forEach(f => f.update({ body: f.body }))`. An import with --allow-access "
+    "approves the functions that it creates."
+)
 
 
 @dataclass(frozen=True)
@@ -270,6 +280,7 @@ class _Loader:
         # By collection, and only if the source has credentials.
         self._rejected_ids = defaultdict[str, set[int]](set)
         self._existing_ids: defaultdict[str, array[int]] = defaultdict(lambda: array("q"))
+        self._colliding = set[Ref]()  # the records whose IDs other documents have
         self._later_schemas: deque[SchemaResult] = deque()
         try:
             self._schema = self._import_schema(source.schema)
@@ -282,6 +293,8 @@ class _Loader:
             ) from None
         self._record(self._schema)
         report.add_access_rules(self._schema.access_rules)
+        if source.function_writers is None and self._function_writers and self._schema.created:
+            report.warnings.append(_UNKNOWN_WRITERS)
         self._dropped = {  # Only the export's own schema shows the migrations of its documents.
             name: dropped_fields(fields)
             for (coll, name), fields in parse_files(source.schema).definitions.items()
@@ -313,10 +326,22 @@ class _Loader:
         options = self._options
         time = None if options.schema else parse_time(self._source.snapshot_ts)
         exported_us = None if time is None else time.micros
-        request = SchemaImport(
-            files, names, options.dry_run, exported, options.allow_access, exported_us
+        writers = self._function_writers
+        request = (RestrictedSchemaImport if writers else SchemaImport)(
+            files, names, options.dry_run, exported, options.allow_access, exported_us, writers
         )
         return self._target.import_schema(request)
+
+    @cached_property
+    def _function_writers(self) -> dict[str, Writer]:
+        """The writers that the export records, or else the least trusted that are possible."""
+        source = self._source
+        if source.function_writers is not None or self._options.allow_access:
+            return source.function_writers or {}
+        try:
+            return presumed_writers(parse_files(source.schema).definitions)
+        except InvalidSchemaFiles:
+            return {}  # The member refuses these files.
 
     def _record(self, schema: SchemaResult) -> None:
         earlier = 0 if self._options.dry_run else self._report.definitions_count
@@ -325,6 +350,8 @@ class _Loader:
 
     def load(self) -> None:
         """Send the batches of all files, several at a time, and report them in order."""
+        if not (self._options.dry_run or self._options.allow_access):
+            self._colliding = set(self._find_collisions())
         total_bytes = sum(data.file.size_bytes for data in self._source.data)
         pending: deque[tuple[_Batch, Future[_Outcomes]]] = deque()
         with ExitStack() as stack:
@@ -347,6 +374,42 @@ class _Loader:
             except BaseException:
                 self._target.stop()
                 raise
+
+    def _find_collisions(self) -> Iterator[Ref]:
+        """Compare the files with the collections that have documents, before any is written."""
+        in_use = {name for name in self._collections if not self._target.is_empty(name)}
+        files = [data for data in self._source.data if data.collection in in_use]
+        with closing(ProgressLine(sum(data.file.size_bytes for data in files))) as progress:
+            for batch in _batches(files, lambda _: (), []):
+                coll = self._schema.collections[batch.data.collection].id
+                yield from (Ref(coll, each) for each in self._colliding_ids(batch))
+                progress.show_share("Comparing IDs", batch.done_bytes, "nothing written yet")
+
+    def _colliding_ids(self, batch: _Batch) -> Iterator[int]:
+        """Yield the IDs that collide, and those of the records that cannot be compared."""
+        yield from _ids_of(batch.unusable)
+        sent = 0
+        while lines := batch.lines[sent:]:
+            if next(_ids_of(lines), None) is None:
+                return
+            header = self._header(batch.data, batch.first + sent)
+            found = self._target.collisions(header, [line.text for line in lines])
+            yield from found.ids
+            sent += found.consumed
+
+    def _with_collisions(self, header: BatchImport, lines: Sequence[Line]) -> BatchImport:
+        """Add the colliding IDs that `lines` refer to. All of them may not fit in a request."""
+        collections = self._schema.collections
+        decoder = RecordDecoder(header, collections, lambda _coll, _name: 0)
+        found = set[Ref]()
+        for line in lines:
+            with suppress(InvalidRecord):
+                found |= references_in(decoder.decode(line.text).fields) & self._colliding
+        colliding = {
+            name: frozenset(each.id for each in found if each.coll == collections[name].id)
+            for name in self._source.collections - {CREDENTIALS}
+        }
+        return msgspec.structs.replace(header, colliding_documents=colliding)
 
     def _series(self, data: DataFile) -> str:
         return f"{self._options.import_id}/{data.stem}"
@@ -406,14 +469,17 @@ class _Loader:
         types = choices.types_of(data.collection)
         variant = choices.variant(data.collection)
         reading = self._readings.get(data.key, Reading())
+        # A compressed copy has other keys, so it counts as another version of the same file.
+        name = data.file.name.removesuffix(".gz")
+        compression = data.file.name.removeprefix(name)
         is_unchanged = data.format.kind in ("export", "v4") and not types
         return (BatchImport if is_unchanged else ConvertedImport)(
             data.collection,
             f"{import_id}/{data.key}{variant}/{first}",
             data.origin,
             reading.columns,
-            file=f"{import_id}/{data.file.name}" if choices.collection else "",
-            digest=data.digest and data.digest + variant + reading.variant,
+            file=f"{import_id}/{name}" if choices.collection else "",
+            digest=data.digest and data.digest + variant + reading.variant + compression,
             series=self._series(data),
             types=types,
             has_hashed_ids=data.format.kind == "mongodb",
@@ -436,6 +502,8 @@ class _Loader:
                 header = msgspec.structs.replace(header, accepted=_ids_among(batch.accepted, lines))
             if data.collection == CREDENTIALS:
                 header = self._with_owners(header, lines)
+            elif self._colliding:
+                header = self._with_collisions(header, lines)
             result = self._evaluate(header, [line.text for line in lines])
             if result.missing_collections:
                 self._create_collections(result.missing_collections)
@@ -471,8 +539,8 @@ class _Loader:
                     "loading it again would duplicate those that lack an ID in either version. Put "
                     "only the corrected or new rows into a file with another name. To load every "
                     "row anyway, pass a new --import-id. Other options for reading it, such as "
-                    "--type or --decimal, also count as a change. To apply them, delete the "
-                    "collection first."
+                    "--type or --decimal, and compression also count as a change. To apply other "
+                    "options, delete the collection first."
                 ) from None
             if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
                 raise
@@ -487,9 +555,11 @@ class _Loader:
 
 
 def _ids_among(ascending: Sequence[int], lines: Sequence[Line]) -> frozenset[int]:
-    return _among(
-        ascending, (each for line in lines if (each := exported_id(line.text)) is not None)
-    )
+    return _among(ascending, _ids_of(lines))
+
+
+def _ids_of(lines: Iterable[Line]) -> Iterator[int]:
+    return (each for line in lines if (each := exported_id(line.text)) is not None)
 
 
 def _among(ascending: Sequence[int], ids: Iterable[int]) -> frozenset[int]:

@@ -25,6 +25,7 @@ Origin = Literal["snapshot", "query", "json", "csv", "tagged"]
 ColumnType = Literal["Number", "Boolean", "Time", "Date"]
 DecimalMark = Literal["", ".", ","]
 DateOrder = Literal["", "dmy", "mdy", "ymd"]
+Writer = Literal["server", "user"]  # `written_by` of a function that no admin has approved
 
 
 class Notation(msgspec.Struct, frozen=True):
@@ -42,6 +43,7 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     refused if a migration separates the definition of one in `files` from the existing one.
     `allow_access` permits new roles and access providers that apply to existing data or secrets.
     `exported_us` is the time of the export, or None if it is unknown.
+    `function_writers` has the writer to record for some of the functions, if they are created.
     """
 
     files: dict[str, str] = {}
@@ -50,6 +52,11 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     exported: frozenset[str] = frozenset()
     allow_access: bool = False
     exported_us: int | None = None
+    function_writers: dict[str, Writer] = {}
+
+
+class RestrictedSchemaImport(SchemaImport, frozen=True, tag="schema_with_writers"):
+    """A `SchemaImport` with `function_writers`, which a member refuses if it would ignore them."""
 
 
 class AcceptedIds(msgspec.Struct, frozen=True, tag_field="action", tag="accepted"):
@@ -79,6 +86,8 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
       document may have the ID.
     - `existing_documents` has IDs by collection too. They get no credential, because one may have
       been deleted to revoke access.
+    - `colliding_documents` has IDs by collection that other documents have in this database. A
+      record that refers to one is rejected.
     - `dropped` are the fields that the exported collection had dropped before the export.
     - `types` has the type to convert each field to, by a path such as `a.b`. With `has_hashed_ids`,
       a value that becomes a reference is the `_id` of a MongoDB document.
@@ -105,6 +114,7 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     notations: dict[str, Notation] = {}
     existing_documents: dict[str, frozenset[int]] = {}
     dropped: frozenset[str] = frozenset()
+    colliding_documents: dict[str, frozenset[int]] = {}
 
 
 class ConvertedImport(BatchImport, frozen=True, tag="convert"):
@@ -113,6 +123,20 @@ class ConvertedImport(BatchImport, frozen=True, tag="convert"):
     It is handled like any other. A member with other rules of conversion does not know its action,
     and therefore refuses the batch instead of storing other values.
     """
+
+
+class ComparedImport(BatchImport, frozen=True, tag="compare"):
+    """The header of a batch that is only compared with the database."""
+
+
+class Collisions(msgspec.Struct, frozen=True):
+    """The response to `ComparedImport`: the IDs of the records that other documents have.
+
+    It covers the first `consumed` records. The client sends the rest as another batch.
+    """
+
+    consumed: int
+    ids: list[int]
 
 
 class NoteKind(StrEnum):
