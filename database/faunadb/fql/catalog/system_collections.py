@@ -358,15 +358,10 @@ def hash_password(rt: Runtime, stored: Fields) -> Fields:
 
 
 def upgrade_password_hash(rt: Runtime, credential: Document, password: str) -> None:
-    """Replace an outdated hash of a verified password, regardless of the caller's privileges.
-
-    Does nothing if `credential` is a past version and the password has been changed since.
-    """
-    verified = credential.data["password_hash"]
-    current = None if is_current(verified) else rt.view.get(credential.coll, credential.id)
-    if current is not None and current.data.get("password_hash") == verified:
-        stored = hash_password(rt, {**current.data, "password": password})
-        rt.view.catalog.put_definition(current.coll, current.id, stored)
+    """Replace an outdated hash of a verified password, regardless of the caller's privileges."""
+    if not is_current(credential.data["password_hash"]):
+        stored = hash_password(rt, {**credential.data, "password": password})
+        rt.view.catalog.put_definition(credential.coll, credential.id, stored)
         rt.epoch += 1
 
 

@@ -410,6 +410,8 @@ def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
     credential.login("pemberley", Time.now().add(1, "hour")).document.name
     // => "Jane Austen"
     """
+    if this.at is not None:  # A past version may have a password that has been replaced.
+        this = Doc(this.coll, this.id, author=this.author, cause=this.cause)
     if not verify(rt, this, secret):
         raise QueryError("invalid_secret", "Provided secret did not match.")
     credential = read_existing(rt, this, "login")

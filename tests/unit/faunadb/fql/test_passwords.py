@@ -66,14 +66,16 @@ def test_login_upgrades_an_older_hash(store: EngineStore, old: object) -> None:
     assert password_matches("sesame", stored_hash(store))
 
 
-def test_upgrade_does_not_restore_a_previous_password(store: EngineStore) -> None:
+def test_previous_password_neither_logs_in_nor_returns(store: EngineStore) -> None:
     create_with_hash(store, BCRYPT)
     then = f'Time.epoch({store.now_us}, "microseconds")'
     store.data("Credential.byId(1)!.update({ password: 'new' })")
     changed = stored_hash(store)
 
-    store.query(f"let old = at ({then}) {{ Credential.byId(1)! }}\nold.login('sesame')")
+    old = f"let old = at ({then}) {{ Credential.byId(1)! }}\n"
 
+    assert "invalid_secret" == store.error(old + "old.login('sesame')")
+    assert store.data(old + "old.login('new').secret")
     assert changed == stored_hash(store)
 
 
