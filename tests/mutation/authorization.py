@@ -96,8 +96,8 @@ MUTATIONS = (
     Mutation(
         name="function that is called in the past reads the present with its role",
         file="fql/runtime/authorization.py",
-        old="    if past is None and not rt.in_predicate:\n",
-        new="    if False:\n",
+        old="    called_at = None if rt.in_predicate else rt.context.called_at\n",
+        new="    called_at = None\n",
         test="tests/unit/faunadb/fql/test_past_arguments.py::test_call_in_the_past_does_not_reach_the_present_through_a_set",
     ),
     Mutation(

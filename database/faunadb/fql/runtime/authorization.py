@@ -122,8 +122,9 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
 def _time_chooser(rt: Runtime, at: int | None) -> Context | None:
     """Return another context that chose the time of a read or of the current call, or None."""
     past = at if type(at) is ReadTime else rt.past_snapshot
-    if past is None and not rt.in_predicate:
-        past = rt.context.called_at
+    called_at = None if rt.in_predicate else rt.context.called_at
+    if called_at is not None and (past is None or past.author.called_at is called_at):
+        past = called_at  # An `at` within the call does not lift the limits of its caller.
     return None if past is None or past.author is rt.context else rt.context_for(past.author)
 
 

@@ -55,6 +55,8 @@ collection Project {{
   if (p.owner != Query.identity()) abort("not yours")
   p.update({{ note: "changed" }}).id
 }}
+@role(server) function secretAt(p, time) {{ if (p.isMine) at (time) {{ Secret(1)?.text }} }}
+@role(server) function secretsAt(p, time) {{ if (p.isMine) at (time) {{ Secret.all().count() }} }}
 @role(server) function nameOf(p) {{ p.name }}
 @role(server) function formerOwner(time) {{ ownerOf(at (time) {{ Project(1) }}) }}
 @role(admin) function ownerOf(p) {{ p.owner.id }}
@@ -83,7 +85,7 @@ class Store(EngineStore):
     def __init__(self, history: str) -> None:
         super().__init__(typechecked=False)
         functions = []
-        names = ["annotate", "nameOf", "formerOwner", "plainOwner"]
+        names = ["annotate", "nameOf", "formerOwner", "plainOwner", "secretAt", "secretsAt"]
         for number, ((_, projects), check) in FORMS:
             owns = f"!{projects}.where({check}).isEmpty()"
             functions += [
@@ -140,6 +142,16 @@ def test_call_in_the_past_does_not_reach_the_present_through_a_set(store, number
 
     assert store.data(f"{items}; {call}", BOB) is True
     assert store.data(f"{items}; at ({store.then}) {{ {call} }}", ADA) is False
+
+
+@pytest.mark.parametrize(
+    ("function", "shown", "hidden"), [("secretAt", "gold", None), ("secretsAt", 1, 0)]
+)
+def test_call_in_the_past_does_not_reach_a_later_time_through_at(store, function, shown, hidden):
+    call = f'{function}(Project(1), Time.epoch({store.now_us}, "microseconds"))'
+
+    assert store.data(call, BOB) == shown
+    assert store.data(f"at ({store.then}) {{ {call} }}", ADA) == hidden
 
 
 def test_former_owner_cannot_write_through_a_function(store):
