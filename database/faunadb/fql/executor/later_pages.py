@@ -44,10 +44,10 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
 
 
 def _carries_records(source: SetValue) -> bool:
-    """Return whether a cursor has stored objects or tuples with IDs, as `freeze_order` does."""
+    """Return whether a cursor has objects, or tuples with an ID or a document (`freeze_order`)."""
     if type(source) is ArraySet:
         return any(
-            type(item) is dict or (type(item) is list and Id in map(type, item))
+            type(item) is dict or (type(item) is list and not {Id, Doc}.isdisjoint(map(type, item)))
             for item in source.items
         )
     return any(map(_carries_records, parts_of(source).values()))

@@ -145,7 +145,7 @@ class PageDocuments:
     def add(self, value: Any) -> None:
         if type(value) is Doc:
             self.keys.add(value.key)
-        elif not isinstance(value, SetValue):
+        else:
             self.has_copies = True
 
     def check_write(self, view: View, doc: Doc, current: Document | None) -> None:

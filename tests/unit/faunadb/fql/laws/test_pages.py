@@ -222,7 +222,11 @@ def test_copied_value_loses_no_update_however_the_document_is_found(source, targ
 
 @pytest.mark.parametrize(
     ("copy", "target", "value"),
-    [("o { n }", "Order(3)", "x.n"), ("[o.id, o.n]", "Order(x[0])", "x[1]")],
+    [
+        ("o { n }", "Order(3)", "x.n"),
+        ("[o.id, o.n]", "Order(x[0])", "x[1]"),
+        ("[o, o.n]", "x[0]", "x[1]"),
+    ],
 )
 def test_value_that_a_cursor_carries_loses_no_update(shop, copy, target, value):
     """The cursor of a query that has written contains the elements of a sorted set."""
@@ -230,6 +234,13 @@ def test_value_that_a_cursor_carries_loses_no_update(shop, copy, target, value):
     cursor = shop.data(first)
     shop.data("Order(3).update({ n: 10 })")
     text = f"Set.paginate(c).data.forEach(x => {target}.update({{ n: {value} + 1 }}))"
+    assert "outdated_page" == shop.error(text, c=cursor)
+
+
+def test_value_in_a_nested_set_loses_no_update(shop):
+    cursor = shop.data("Order.all().map(o => [o, [o.n].toSet()]).take(4).paginate(2).after")
+    shop.data("Order(3).update({ n: 10 })")
+    text = "Set.paginate(c).data.forEach(x => x[0].update({ n: x[1].first()! + 1 }))"
     assert "outdated_page" == shop.error(text, c=cursor)
 
 
