@@ -41,6 +41,7 @@ from faunadb.fql.catalog.validate_schema import charge_schema_change
 from faunadb.fql.documents.field_types import check_value
 from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.documents.writes import (
+    authorize_expiry,
     authorize_explicit_id,
     check_id_unused,
     check_write_allowed,
@@ -402,6 +403,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
         doc.coll,
         lambda: [predicate_document(rt, updated, document), pending_document(rt, updated, stored)],
     )
+    authorize_expiry(rt, document, data.get("ttl"))
     if doc.coll in ACCESS_RULES:
         require_unstaged(rt.view, f"change {describe_definition(rt, doc)}")
     if doc.coll == SystemCollection.COLLECTION and _changes_computed_field(rt, document, stored):

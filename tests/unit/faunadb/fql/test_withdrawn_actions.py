@@ -54,3 +54,18 @@ def test_shorter_life_needs_the_privilege_to_delete(write, delete):
         is_shorter = after is not None and (before is None or after < before)
         may_delete = "true" in (delete, is_open) and delete != "false"
         assert is_allowed == (may_delete or not is_shorter), text
+
+
+@pytest.mark.parametrize("delete", ["false", "true"])
+def test_shorter_life_of_a_token_needs_the_privilege_to_delete(delete):
+    token = f"{{ resource: 'Token', actions: {{ read: true, write: true, delete: {delete} }} }}"
+    store = store_with(f"[{token}, {{ resource: 'Draft', actions: {{ read: true }} }}]")
+    for number, (before, after) in enumerate(product(DAYS, DAYS), 1):
+        fields = f"id: {number}, document: Draft.create({{}}), ttl: {expiry(before)}"
+        store.data(f"Token.create({{ {fields} }})")
+
+        text = f"Token({number}).update({{ ttl: {expiry(after)} }}).id"
+        is_allowed = store.query(text, CLERK)["status"] == 200
+
+        is_shorter = after is not None and (before is None or after < before)
+        assert is_allowed == (delete == "true" or not is_shorter), text
