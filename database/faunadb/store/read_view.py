@@ -95,6 +95,18 @@ class ReadView:
         """Return the read set so far, including the consumed part of unfinished scans."""
         return self._buffer.reads()
 
+    def collections_read(self) -> set[int]:
+        """Return the user collections whose documents or indexes are in the read set so far."""
+        reads = self.reads()
+        found = (*reads.points, *(start for start, _ in reads.ranges))
+        owned = (key for key in found if key[:1] in (keys.DOCUMENTS, keys.INDEXES))
+        numbers = {keys.key_owner(key)[1] for key in owned}
+        return {
+            coll.id
+            for coll in self.schema.collections.values()
+            if coll.id in numbers or any(index.id in numbers for index in coll.backing_indexes)
+        }
+
     @property
     def valid_before(self) -> int | None:
         """The earliest TTL among the versions read, in microseconds, or None if none has one."""

@@ -80,7 +80,7 @@ class _NoReadView:
         self._reject()
 
     scan_index: Any = scan
-    scan_constraint = rows = index_rows = totals = probe = search = _reject
+    scan_constraint = collections_read = rows = index_rows = totals = probe = search = _reject
 
 
 class IndexFieldEvaluator(msgspec.Struct, frozen=True):

@@ -18,6 +18,7 @@ Invariants: the body is never decoded before it has been authenticated.
 
 import base64
 import binascii
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -28,6 +29,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from faunadb.errors import Malformed
 from faunadb.fql.executor.consumers import read_all
 from faunadb.fql.executor.cursor_authors import CursorAuthors, Issuer, encode_author, issuer_of
+from faunadb.fql.executor.cursor_copies import copied_collections
 from faunadb.fql.executor.cursor_fields import (
     CODE_CHARS_PER_STEP,
     OutdatedCursor,
@@ -123,10 +125,17 @@ class DecodedCursor(NamedTuple):
     context: Context
     privileges: Privileges | None
     watches_documents: bool
+    copied: Sequence[int]  # See `copied_collections`.
 
 
 def encode_cursor(
-    rt: Runtime, source: SetValue, position: Any, size: int, *, is_first: bool = True
+    rt: Runtime,
+    source: SetValue,
+    position: Any,
+    size: int,
+    *,
+    is_first: bool = True,
+    copied: Sequence[int] | None = None,
 ) -> Cursor:
     """Return a cursor that resumes after `position`, or at the start if that is None.
 
@@ -134,6 +143,8 @@ def encode_cursor(
     have no snapshot, and `wire/tagged.py` appends a dot and the transaction time. The query may go
     on to write, so sorted sets are stored in their current order if this `is_first` page. On a
     later page, the offset in `position` may no longer match that.
+
+    `copied` are the `copied_collections` of the previous cursor, if there is one.
 
     The cursors of a live query contain no current time, so that they change only with the data.
     Their time of issue is that of the last migration.
@@ -146,9 +157,12 @@ def encode_cursor(
     snapshot = rt.base_at
     if snapshot is None and not rt.writes:
         snapshot = rt.view.before_writes_us if rt.may_write else rt.view.snapshot_ts
+    stored = source
     if snapshot is None and position is not None and is_first:
-        source = freeze_order(rt, source)
-    text = _encrypt_token(rt, "page", snapshot, size, position, source)
+        stored = freeze_order(rt, source)
+    if copied is None:
+        copied = copied_collections(rt, source, stored)
+    text = _encrypt_token(rt, "page", snapshot, size, position, stored, copied)
     return Cursor(text, begins_now=snapshot is None)
 
 
@@ -169,7 +183,13 @@ def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, DecodedCu
 
 
 def _encrypt_token(
-    rt: Runtime, kind: str, snapshot: int | None, size: int, position: Any, source: SetValue
+    rt: Runtime,
+    kind: str,
+    snapshot: int | None,
+    size: int,
+    position: Any,
+    source: SetValue,
+    copied: Sequence[int] = (),
 ) -> str:
     context = rt.context
     issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
@@ -177,9 +197,13 @@ def _encrypt_token(
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
     computed = computed_fields_in(rt, [place, tree] if kind == "events" else tree)
-    extras: list[Any] = [awaits_commit, computed, order_digest(rt, tree) if kind == "page" else b""]
-    if kind == "events" and _is_filtered_index(source):
-        extras.append(rt.view.feature_level() >= FILTERS_FEATURE_LEVEL)
+    digest = order_digest(rt, tree) if kind == "page" else b""
+    watches_documents = (
+        kind == "events"
+        and _is_filtered_index(source)
+        and rt.view.feature_level() >= FILTERS_FEATURE_LEVEL
+    )
+    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied]]
     while extras and not extras[-1]:
         extras.pop()
     body = encode_value(
@@ -259,7 +283,15 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     if flags[2:] and flags[2] != order_digest(rt, tree):
         raise OutdatedCursor("A function, a computed field or an index that orders it has changed.")
     return DecodedCursor(
-        source, position, size, snapshot, issued_us, authors.context, privileges, any(flags[3:4])
+        source,
+        position,
+        size,
+        snapshot,
+        issued_us,
+        authors.context,
+        privileges,
+        any(flags[3:4]),
+        flags[4] if flags[4:] else (),
     )
 
 

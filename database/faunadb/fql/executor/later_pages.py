@@ -1,6 +1,7 @@
 """The page that a cursor points to. `runtime/page_time.py` describes the times of its values."""
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.consumers import read_all
@@ -12,7 +13,7 @@ from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
 from faunadb.fql.runtime.page_time import PageDocuments, PageTime, pinned
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.runtime.values import Doc, Id, SetValue
+from faunadb.fql.runtime.values import Doc, SetValue
 
 
 def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict[str, Any]:
@@ -35,22 +36,13 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
         return page_object(rt, source, size, cursor.position)
     if rt.may_write:
         rt.pages = rt.pages or PageDocuments(are_current=False)
-        if _carries_records(source):
-            rt.pages.carried_us = min(time.micros, rt.pages.carried_us or time.micros)
+        for coll in cursor.copied:
+            rt.view.past_reads[coll] = min(time.micros, rt.view.past_reads.get(coll, time.micros))
     items, after = _page_at(rt, time, source, size, cursor.position)
     if after is None:
         return {"data": items}
-    return {"data": items, "after": time.run(rt, encode_cursor, rt, source, after, size)}
-
-
-def _carries_records(source: SetValue) -> bool:
-    """Return whether a cursor has objects, or tuples with an ID or a document (`freeze_order`)."""
-    if type(source) is ArraySet:
-        return any(
-            type(item) is dict or (type(item) is list and not {Id, Doc}.isdisjoint(map(type, item)))
-            for item in source.items
-        )
-    return any(map(_carries_records, parts_of(source).values()))
+    encode = partial(encode_cursor, rt, source, after, size, copied=cursor.copied)
+    return {"data": items, "after": time.run(rt, encode)}
 
 
 def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position: Any) -> Page:

@@ -133,14 +133,12 @@ class PageDocuments:
     - `keys` has the `Doc.key` of each document.
     - `has_copies` is set if they had any other value, which may come from any document of the
       collections that they read.
-    - `carried_us` is the time of the records that a cursor itself has carried, from any collection.
     - `are_current` is set for the second evaluation of the query.
     """
 
     are_current: bool
     keys: set[tuple[int, int | str]] = field(default_factory=set)
     has_copies: bool = False
-    carried_us: int | None = None
 
     def add(self, value: Any) -> None:
         if type(value) is Doc:
@@ -150,7 +148,7 @@ class PageDocuments:
 
     def check_write(self, view: View, doc: Doc, current: Document | None) -> None:
         """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
-        shown_us = view.past_reads.get(doc.coll, self.carried_us) if self.has_copies else None
+        shown_us = view.past_reads.get(doc.coll) if self.has_copies else None
         is_outdated = shown_us is not None and ((current and current.ts) or 0) > shown_us
         if not self.are_current and (is_outdated or doc.key in self.keys):
             raise PageIsWritten

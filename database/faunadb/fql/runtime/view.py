@@ -328,6 +328,10 @@ class View(Protocol):
         """The earliest time at which each collection was read, if that is before the snapshot."""
         ...
 
+    def collections_read(self) -> set[int]:
+        """Return the user collections whose documents or indexes are in the read set so far."""
+        ...
+
     @property
     def cached_reads(self) -> Mapping[str, int]:
         """The number of documents that the column cache has supplied, by collection."""

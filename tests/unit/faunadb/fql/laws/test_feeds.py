@@ -78,7 +78,8 @@ def test_index_source_follows_a_field_that_it_does_not_cover(source, who, others
     store.data("""
       Collection.create({ name: 'Job',
         indexes: { byDepot: { terms: [{ field: 'depot' }], values: [{ field: 'due' }] } } })
-      Role.create({ name: 'driver', privileges: { resource: 'Job', actions: { read: 'j => j.open' } } })
+      Role.create({ name: 'driver',
+        privileges: { resource: 'Job', actions: { read: 'j => j.open' } } })
     """)
     store.data("[1, 2].forEach(id => Job.create({ id: id, depot: 'a', open: false, due: 3 - id }))")
     token = store.data(f"{source}.map(.id).eventSource()", who)

@@ -226,15 +226,32 @@ def test_copied_value_loses_no_update_however_the_document_is_found(source, targ
         ("o { n }", "Order(3)", "x.n"),
         ("[o.id, o.n]", "Order(x[0])", "x[1]"),
         ("[o, o.n]", "x[0]", "x[1]"),
+        ("[o.id.toString(), o.n]", "Order(x[0])", "x[1]"),
     ],
 )
 def test_value_that_a_cursor_carries_loses_no_update(shop, copy, target, value):
     """The cursor of a query that has written contains the elements of a sorted set."""
-    first = f"Customer.create({{}})\nOrder.all().map(o => {copy}).order(_ => 1).paginate(2).after"
-    cursor = shop.data(first)
+    first = f"Customer.create({{}})\nOrder.all().map(o => {copy}).order(_ => 1).paginate(1).after"
+    cursor = shop.data("Set.paginate(c).after", c=shop.data(first))
     shop.data("Order(3).update({ n: 10 })")
     text = f"Set.paginate(c).data.forEach(x => {target}.update({{ n: {value} + 1 }}))"
     assert "outdated_page" == shop.error(text, c=cursor)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "Array.sequence(0, 4).map(i => { i: i }).toSet()",
+        "Order.all().groupBy(.id)",
+        "Order.all() { n }",
+    ],
+)
+def test_job_can_update_its_progress_on_every_page(shop, source):
+    count = "Customer(1).update({ visits: Customer(1).visits + 1 })\n"
+    cursor = shop.data(f"{count}({source}).paginate(1).after")
+    while cursor:
+        cursor = shop.data(f"let page = Set.paginate(c)\n{count}page.after", c=cursor)
+    assert 4 == shop.data("Customer(1).visits")
 
 
 def test_value_in_a_nested_set_loses_no_update(shop):

@@ -1,0 +1,35 @@
+"""The collections from which the records in a cursor may have been copied.
+
+A cursor stores the elements of an array, and those of a sorted set if its query has written
+(`freeze_order`). A later page reads nothing for them, so `PageDocuments` needs their origin.
+"""
+
+from collections.abc import Iterator
+
+from faunadb.fql.executor.sets import AllSet, ArraySet, IndexSet, parts_of
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.values import SetValue
+
+
+def copied_collections(rt: Runtime, source: SetValue, stored: SetValue) -> list[int]:
+    """Return the IDs of the origins for a cursor that has `stored` in place of `source`.
+
+    A collection that the query has written counts only if it is a base of `source`. A job would
+    otherwise fail when it updates the document that records its progress.
+    """
+    arrays = (part.items for part in _leaves(stored) if type(part) is ArraySet)
+    if all({dict, list}.isdisjoint(map(type, items)) for items in arrays):
+        return []
+    read = {coll for coll in rt.view.collections_read() if ("documents", coll) not in rt.changed}
+    bases = {part.coll for part in _leaves(source) if isinstance(part, AllSet | IndexSet)}
+    return sorted(read | bases)
+
+
+def _leaves(source: SetValue) -> Iterator[SetValue]:
+    pending = [source]
+    while pending:
+        part = pending.pop()
+        if inner := parts_of(part):
+            pending += inner.values()
+        else:
+            yield part
