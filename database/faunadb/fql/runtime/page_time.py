@@ -18,10 +18,11 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.context import SERVER_ROLES, Context
 from faunadb.fql.runtime.state import Past, Runtime
-from faunadb.fql.runtime.values import Doc, SetValue
+from faunadb.fql.runtime.values import Doc, Id, SetValue
 from faunadb.fql.runtime.view import Document, View
+from faunadb.model.values import Date, Time
 
-_PLAIN = frozenset({type(None), bool, int, float, str})
+_PLAIN = frozenset({type(None), bool, int, float, str, Id, Time, Date})
 
 
 class PageTime(int):
@@ -94,13 +95,10 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
     kind = type(value)
     if kind is list or kind is dict:
         rt.charge(1 + (len(value) >> 2))
-        if rt.pages is None and _PLAIN.issuperset(
-            map(type, value if kind is list else value.values())
-        ):
-            return value
+        plain = _PLAIN if rt.pages is None else ()  # `PageDocuments` must see every value.
         if kind is list:
-            return [pinned(rt, item, time) for item in value]
-        return {key: pinned(rt, item, time) for key, item in value.items()}
+            return [one if type(one) in plain else pinned(rt, one, time) for one in value]
+        return {k: one if type(one) in plain else pinned(rt, one, time) for k, one in value.items()}
     if rt.pages is not None:
         rt.pages.add(value)
         if rt.pages.are_current:
