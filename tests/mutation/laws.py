@@ -102,8 +102,8 @@ MUTATIONS = (
     Mutation(
         name="watched fields decide about an add",
         file="fql/executor/set_events.py",
-        old="if was_member and not _watched_fields_changed(",
-        new="if not _watched_fields_changed(",
+        old="        if was_member and not (\n",
+        new="        if not (\n",
         test=f"{LAWS}/test_feeds.py::test_events_rebuild_the_set",
     ),
     Mutation(
