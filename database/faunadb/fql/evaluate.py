@@ -86,8 +86,8 @@ def run(
     `OverBudget` or `LoginOverBudget` if a budget runs out.
 
     A query that has read ahead and exceeds a worker's budget is evaluated again without a surplus,
-    so that only the rows that it needs can make it fail. One that writes a document of a later page
-    is evaluated again with the current versions of its pages.
+    so that only the rows that it needs can make it fail. One that writes to the collection of a
+    later page, or fails before it could, is evaluated again with the current versions of its pages.
     """
     attempt = partial(_attempt, program, arguments, view, context, budget, variables)
     try:
@@ -134,6 +134,8 @@ def _attempt(
             with budget.login.limiting(rt):
                 result = _evaluate(rt, program, arguments, variables)
     except QueryError as error:
+        if rt.pages is not None and not rt.pages.are_current:
+            raise PageIsWritten from None  # An old version may have stopped it before its write.
         if error.constraint_failures:  # Many paths can repeat one long field name.
             charge_value(rt, error.constraint_failures)
         error.log = _log_lines(rt, program, wants_hints=wants_hints)

@@ -15,8 +15,9 @@ from faunadb.fql.documents.writes import Fields
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import read
 from faunadb.fql.runtime.errors import invalid_argument, query_error
+from faunadb.fql.runtime.page_time import outdated_page
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.runtime.storable import Path, path_text, to_stored
+from faunadb.fql.runtime.storable import Path, path_text, to_stored, without_nulls
 from faunadb.fql.runtime.values import Doc
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
 from faunadb.model.values import Value
@@ -43,6 +44,7 @@ def upsert(
 
     match [doc for doc in holders() if read(rt, doc) is not None]:
         case []:
+            _check_not_deleted(rt, coll, index, terms)
             computed = definition.computed_field_names
             stored_key = {name: value for name, value in key.items() if name not in computed}
             written = writes.create(rt, coll, _merged(stored_key, data))
@@ -61,6 +63,15 @@ def upsert(
     return written
 
 
+def _check_not_deleted(rt: Runtime, coll: int, index: IndexDefinition, terms: list[Value]) -> None:
+    """Raise `outdated_page` rather than create a deleted document again from a page's copy."""
+    at = rt.pages.copied_us(rt.view, coll) if rt.pages and rt.pages.are_current else None
+    if at is not None and index.is_complete_at(at):
+        rt.charge(READ_STEPS)
+        if next(rt.view.scan_index(index, coll, terms, at=at), None) is not None:
+            raise outdated_page("The document with this key has been deleted or changed")
+
+
 def _constraint(coll: CollectionDefinition, key: Fields) -> tuple[IndexDefinition, list[Value]]:
     """Return the index of the unique constraint on exactly the fields of `key`, and its terms."""
     if all(value is None for _, value in _leaves(key, (), set())):
@@ -73,7 +84,7 @@ def _constraint(coll: CollectionDefinition, key: Fields) -> tuple[IndexDefinitio
         values = dict(islice(_leaves(key, (), set(paths)), len(paths) + 1))
         if values.keys() == set(paths):
             if index.status is IndexStatus.COMPLETE:
-                return index, [values[path] for path in paths]
+                return index, [without_nulls(values[path]) for path in paths]
             unusable = index
     fields = _FIELD_LIST.join(", ", (f".{path_text(path)}" for path, _ in _leaves(key, (), set())))
     if unusable is not None:

@@ -111,6 +111,8 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
     doc_id = explicit_id(rt, data, subject) if has_id else None
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
     doc = Doc(coll, rt.view.free_id(coll) if doc_id is None else doc_id)
+    if rt.pages is not None:
+        rt.pages.check_write(rt.view, doc, None)
     if doc_id is not None:
         authorize_explicit_id(rt, pending_document(rt, doc, without_nulls(provided), ttl))
     authorize(rt, "create", coll, lambda: [pending_document(rt, doc, without_nulls(provided), ttl)])

@@ -94,7 +94,7 @@ def check_migrations(rt: Runtime, issued_us: int, code: TokenCode, watched: list
 
 
 def check_sort_fields(rt: Runtime, issued_us: int, code: TokenCode) -> None:
-    """Raise `OutdatedCursor` if a later migration changed the values that `code` sorts by."""
+    """Raise `OutdatedCursor` if a later migration changed a key or a filter's field in `code`."""
     check_migrations(rt, issued_us, code, [])
     names = _names(rt, code)
     for coll in rt.schema.collections.values():
@@ -102,7 +102,7 @@ def check_sort_fields(rt: Runtime, issued_us: int, code: TokenCode) -> None:
         steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
         for path in (path for step in steps for path in affected_paths(step)):
             if names.has_computed or any(names.includes(name, is_own=is_own) for name in path):
-                raise _taken("may be sorted by", coll, path, "filled")
+                raise _taken("may be sorted or filtered by", coll, path, "filled")
 
 
 def _taken(use: str, coll: CollectionDefinition, path: _Path, verb: str) -> OutdatedCursor:

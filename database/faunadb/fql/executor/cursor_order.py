@@ -47,8 +47,9 @@ def order_digest(rt: Runtime, tree: Any) -> bytes:
 
 
 def check_order_fields(rt: Runtime, issued_us: int, code: TokenCode, tree: Any) -> None:
-    """Raise `OutdatedCursor` if a migration after `issued_us` changed a field that orders a set."""
-    if parts := list(_ordering_parts(tree)):
+    """Raise `OutdatedCursor` if a migration after `issued_us` changed a key or a filter's field."""
+    filters = [part[3] for part in encoded_parts(tree) if part[:2] == ["s", "where"]]
+    if parts := [*_ordering_parts(tree), *(each for each in filters if type(each) is list)]:
         texts = set(_texts(parts, ()))
         functions = [each for each in code.functions if each.text in texts]
         stored = _closures(rt, _reached(rt, parts))

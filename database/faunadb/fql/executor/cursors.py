@@ -276,8 +276,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     watched = [tuple(path) for path in position] if kind == "events" else []
     if issued_us < rt.schema.last_migration_us:
         check_migrations(rt, issued_us, decoder.code, watched)
-        if kind == "page":
-            check_order_fields(rt, issued_us, decoder.code, tree)
+        check_order_fields(rt, issued_us, decoder.code, tree)
     for computed in flags[1:2]:
         check_computed_fields(rt, decoder.code, computed, watched)
     if flags[2:] and flags[2] != order_digest(rt, tree):

@@ -173,6 +173,8 @@ def _value_at(rt: Runtime, doc: Doc | None, path: tuple[str | int, ...]) -> Any:
     for part in path[1:]:
         if isinstance(value, dict):
             value = value.get(part)
+        elif type(value) is Doc and isinstance(part, str):
+            value = None if read(rt, value) is None else field_of(rt, value, part)
         elif isinstance(value, list) and isinstance(part, int):
             value = value[part] if 0 <= part < len(value) else None
         else:

@@ -5,8 +5,9 @@ gives them a `PageTime`, with which each later read of them is again a read of t
 the privileges of a cursor, and not `history_read` (safety rule 31 in `docs/internals/safety.md`).
 
 A write that is computed from an earlier version would lose an update. `PageDocuments` therefore
-records what the pages of a query have shown. If the query then writes one of those documents,
-`evaluate.run` starts it again, and its pages select the same documents but show current versions.
+records what the pages of a query have shown. If the query then fails, or writes to a collection
+that they have read, `evaluate.run` starts it again. Its pages then select the same documents, but
+show current versions.
 """
 
 from collections.abc import Callable, Iterator
@@ -121,7 +122,7 @@ def unpinned[T](value: T) -> T:
 
 
 class PageIsWritten(Exception):
-    """The query writes a document that one of its pages shows at an earlier time."""
+    """The query must start again with the current versions of the documents of its pages."""
 
 
 @dataclass(slots=True)
@@ -131,12 +132,14 @@ class PageDocuments:
     - `keys` has the `Doc.key` of each document.
     - `has_copies` is set if they had any other value, which may come from any document of the
       collections that they read.
+    - `has_reads` is set once the query has read one of the documents.
     - `are_current` is set for the second evaluation of the query.
     """
 
     are_current: bool
     keys: set[tuple[int, int | str]] = field(default_factory=set)
     has_copies: bool = False
+    has_reads: bool = False
 
     def add(self, value: Any) -> None:
         if type(value) is Doc:
@@ -144,16 +147,25 @@ class PageDocuments:
         else:
             self.has_copies = True
 
+    def copied_us(self, view: View, coll: int) -> int | None:
+        """Return the time of the values that may have been copied from a collection, if any."""
+        return view.past_reads.get(coll) if self.has_copies else None
+
     def check_write(self, view: View, doc: Doc, current: Document | None) -> None:
         """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
-        shown_us = view.past_reads.get(doc.coll) if self.has_copies else None
-        is_outdated = shown_us is not None and ((current and current.ts) or 0) > shown_us
-        if not self.are_current and (is_outdated or doc.key in self.keys):
+        has_values = (self.has_copies or self.has_reads) and doc.coll in view.past_reads
+        if not self.are_current and (has_values or doc.key in self.keys):
             raise PageIsWritten
-        if is_outdated:
-            raise QueryError(
-                "outdated_page",
-                f"The document with id {doc.id} has changed since the first page, and this page "
-                "has values from before that. Nothing was written. Paginate the documents "
-                "themselves, or make the projection the last method of the set.",
-            )
+        copied_us = self.copied_us(view, doc.coll)
+        if copied_us is not None and ((current and current.ts) or 0) > copied_us:
+            raise outdated_page(f"The document with id {doc.id} has changed")
+
+
+def outdated_page(change: str) -> QueryError:
+    """Return the error for a write that is computed from the copies in a page."""
+    return QueryError(
+        "outdated_page",
+        f"{change} since the first page, and this page has values from before that. Nothing was "
+        "written. Paginate the documents themselves, or make the projection the last method of "
+        "the set.",
+    )

@@ -1,0 +1,98 @@
+"""A job that writes a later page back acts as if it ran after the other client's writes."""
+
+from itertools import product
+
+import pytest
+
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.node.requests import FeedRequest
+from support.fql.engine_store import EngineStore
+
+CURRENT_SETS = ("A.all()", "A.all() { n, sum }")
+COPIED_SETS = ("(A.all() { n, sum }).take(9)", "(A.all() { n, sum }).order(.n)")
+JOBS = (
+    "A.upsert({ n: r.n }, { sum: r.sum + 1 })",
+    "A.firstWhere(.n == r.n)!.update({ sum: r.sum + 1 })",
+    "if (r.sum < 120) abort('too low') else A.upsert({ n: r.n }, { sum: r.sum + 1 })",
+)
+# What the other client does to an account of the page, and its sum after the job.
+CHANGES = {
+    "A(ID).update({ sum: 150 })": 151,
+    "A(ID).delete()": None,
+    "A(ID).delete(); A.create({ n: ID, sum: 500 })": 500,
+}
+
+
+def store_with(schema):
+    store = EngineStore(typechecked=False)
+    push(store, schema)
+    return store
+
+
+def push(store, schema):
+    pushed = store.schema(SchemaRequest("update", (("main.fsl", schema),)))
+    assert pushed["status"] == 200, pushed
+
+
+@pytest.mark.parametrize("job", JOBS)
+@pytest.mark.parametrize("source", [*CURRENT_SETS, *COPIED_SETS])
+def test_job_is_right_or_writes_nothing(source, job):
+    store = store_with("collection A { unique [.n] }")
+    for third, fourth in product(CHANGES, repeat=2):
+        store.data("A.all().forEach(.delete())")
+        store.data("[1, 2, 3, 4].forEach(n => A.create({ id: n, n: n, sum: 100 }))")
+        cursor = store.data(f"({source}).paginate(2).after")
+        store.data(f"{third.replace('ID', '3')}; {fourth.replace('ID', '4')}; null")
+        sums = "[3, 4].map(n => A.firstWhere(.n == n)?.sum)"
+        before = store.data(sums)
+
+        response = store.query(f"Set.paginate(c).data.forEach(r => {job})", c=cursor)
+
+        expected = [CHANGES[third], CHANGES[fourth]] if source in CURRENT_SETS else before
+        assert (response["status"] == 200) == (source in CURRENT_SETS), (third, fourth, response)
+        assert store.data(sums) == expected, (third, fourth)
+
+
+def test_copy_into_another_collection_has_the_snapshot():
+    store = store_with("collection A {}\ncollection Copy {}")
+    store.data("[1, 2].forEach(n => A.create({ id: n, sum: 100 }))")
+    cursor = store.data("A.all().paginate(1).after")
+    store.data("A(2).delete()")
+
+    store.data("Set.paginate(c).data.forEach(r => Copy.create({ sum: r.sum }))", c=cursor)
+
+    assert store.data("Copy.all().map(.sum).toArray()") == [100]
+
+
+def test_backfill_of_a_filtered_field_ends_a_cursor_and_an_event_source():
+    store = store_with("collection T { a: Int? }")
+    store.data("[null, 2, null, 2].forEach(a => T.create({ a: a }))")
+    filtered = store.data("T.where(.a == 2).paginate(1).after")
+    whole = store.data("T.all().paginate(1).after")
+    token = store.data("T.where(.a == 2).eventSource()")
+
+    steps = "split .a -> .a, .old\n drop .old\n backfill .a = 2"
+    push(store, f"collection T {{ a: Int\n migrations {{ {steps} }} }}")
+
+    assert store.error("Set.paginate(c)", c=filtered) == "invalid_cursor"
+    assert "`.a`" in store.feed(FeedRequest(token, 16))["invalid"]
+    assert len(store.data("Set.paginate(c, 9).data", c=whole)) == 3
+
+
+def test_watched_path_follows_a_reference():
+    store = store_with("collection T {}\ncollection P {}")
+    store.data("['a', 'b', 'b'].map(name => P.create({ name: name }))")
+    store.data("T.create({ id: 1, p: P.all().first() })")
+    token = store.data("T.all().eventsOn(.p.name).map(.p?.name)")
+
+    store.data("T(1).update({ p: P.all().drop(1).first() })")
+    store.data("T(1).update({ p: P.all().last() })")
+
+    assert [event["data"] for event in store.feed(FeedRequest(token, 16))["events"]] == ["b"]
+
+
+def test_upsert_finds_an_object_key_that_has_a_null():
+    store = store_with("collection T { unique [.k] }")
+    upsert = "T.upsert({ k: { a: 1, b: null } }, { n: 1 }).id"
+
+    assert store.data(upsert) == store.data(upsert)
