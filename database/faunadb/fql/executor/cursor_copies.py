@@ -17,18 +17,19 @@ def copied_collections(rt: Runtime, source: SetValue, stored: SetValue) -> list[
     A collection that the query has written counts only if it is a base of `source`. A job would
     otherwise fail when it updates the document that records its progress.
     """
-    arrays = (part.items for part in _leaves(stored) if type(part) is ArraySet)
+    arrays = (part.items for part in _leaves(rt, stored) if type(part) is ArraySet)
     if all({dict, list}.isdisjoint(map(type, items)) for items in arrays):
         return []
     read = {coll for coll in rt.view.collections_read() if ("documents", coll) not in rt.changed}
-    bases = {part.coll for part in _leaves(source) if isinstance(part, AllSet | IndexSet)}
+    bases = {part.coll for part in _leaves(rt, source) if isinstance(part, AllSet | IndexSet)}
     return sorted(read | bases)
 
 
-def _leaves(source: SetValue) -> Iterator[SetValue]:
+def _leaves(rt: Runtime, source: SetValue) -> Iterator[SetValue]:
     pending = [source]
     while pending:
         part = pending.pop()
+        rt.charge(1 + (len(part.items) >> 3 if type(part) is ArraySet else 0))
         if inner := parts_of(part):
             pending += inner.values()
         else:

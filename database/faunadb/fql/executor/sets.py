@@ -647,7 +647,7 @@ class DistinctSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        if _has_chosen_order(self.source):
+        if _has_chosen_order(rt, self.source):
             return ArraySet(batched(rt, self._in_order, rt)).elements(rt, after)
         return ArraySet(ordered(rt, self.unsorted(rt), BY_VALUE, None)).elements(rt, after)
 
@@ -809,11 +809,12 @@ def _evaluated(
     return evaluated(rt, open_set(rt, source, after, Demand.WHOLE), functions, at)
 
 
-def _has_chosen_order(source: SetValue) -> bool:
+def _has_chosen_order(rt: Runtime, source: SetValue) -> bool:
     """Return whether `order` determines the order of a set, or of one of its parts."""
     if isinstance(source, OrderSet | GroupSet):
         return isinstance(source, OrderSet)
-    return any(map(_has_chosen_order, parts_of(source).values()))
+    rt.charge(1)
+    return any(_has_chosen_order(rt, part) for part in parts_of(source).values())
 
 
 def head(source: SetValue, count: int, after: Any = None) -> SetValue:

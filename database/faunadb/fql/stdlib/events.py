@@ -60,8 +60,10 @@ _UNSUPPORTED_SETS: dict[type[SetValue], str] = {
 _AT_REASON = "streaming is not supported for sets created within an `at()` expression."
 
 
-def _invalid_receiver(name: str, reason: str) -> QueryError:
-    return QueryError("invalid_receiver", f"can't call `.{name}()` because {reason}")
+def _invalid_receiver(name: str, reason: str, *hints: str) -> QueryError:
+    error = QueryError("invalid_receiver", f"can't call `.{name}()` because {reason}")
+    error.hints = hints
+    return error
 
 
 def check_source(rt: Runtime, source: SetValue, name: str) -> None:
@@ -151,9 +153,8 @@ def _source_on_fields(
     source = _at_present(source)
     check_source(rt, source, name)
     if isinstance(source, WhereSet | MapSet) or source.size != PAGE_SIZE:
-        error = _invalid_receiver("changesOn", "it was not called on the source set.")
-        error.hints = (f"Call `.{name}()` first, as in `Task.all().{name}(.a).where(.b)`.",)
-        raise error
+        hint = f"Call `.{name}()` first, as in `Task.all().{name}(.a).where(.b)`."
+        raise _invalid_receiver("changesOn", "it was not called on the source set.", hint)
     if isinstance(source, IndexSet):
         _check_covered(rt, source, paths)
     return EventSource(source, tuple(paths))

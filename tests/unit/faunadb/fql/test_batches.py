@@ -571,9 +571,8 @@ def test_time_of_a_caller_does_not_get_the_author_of_an_equal_time() -> None:
     signature = "(docs: Array<Ref<T>>) => Any"  # With it, only the time can hide a document.
     store.data('Function.byName("peek")!.update(new)', new={"body": body, "signature": signature})
 
-    found = store.data(f"at ({past}) {{ peek([T(2), T(3)]) }}", "@doc/U/6")
-
-    assert ["s1", None, None] == found
+    assert ["s1"] == store.data("peek([])", "@doc/U/6")
+    assert "permission_denied" == store.error(f"peek(at ({past}) {{ [T(2), T(3)] }})", "@doc/U/6")
 
 
 def test_batch_may_hold_several_collections_and_times() -> None:
