@@ -98,7 +98,7 @@ MUTATIONS = (
         file="fql/runtime/authorization.py",
         old="    called_at = None if rt.in_predicate else rt.context.called_at\n",
         new="    called_at = None\n",
-        test="tests/unit/faunadb/fql/test_past_arguments.py::test_call_in_the_past_does_not_reach_the_present_through_a_set",
+        test="tests/unit/faunadb/fql/test_past_arguments.py::test_call_in_the_past_does_not_reach_the_present",
     ),
     Mutation(
         name="scanned document keeps the privileges of the function that found it",

@@ -31,7 +31,7 @@ PASSED = {
     "let p = Project(1); () => p": "[x()]",
 }
 CHECKS = (MINE, "(.isMine)", "(p => ownerOf(p) == Query.identity().id)")
-# Ways to learn that a secret exists, which a callback of the caller's set could use.
+# Ways to learn that a secret exists.
 SECRET_READS = (
     "Secret(1)?.text == 'gold'",
     "Secret.all().count() == 1",
@@ -99,10 +99,10 @@ class Store(EngineStore):
             names.append(f"inBody{number}")
         for number, read in enumerate(SECRET_READS):
             functions.append(
-                f"@role(server) function inCallback{number}(p, items) {{"
-                f" p.isMine && items.map(_ => {read}).toArray().includes(true) }}"
+                f"@role(server) function inPresent{number}(p) {{"
+                f" p.isMine && (at (Time.now()) {{ {read} }}) }}"
             )
-            names.append(f"inCallback{number}")
+            names.append(f"inPresent{number}")
         text = SCHEMA.replace("FUNCTIONS", "\n".join(functions)).replace("HISTORY", history)
         text = text.replace("CALLS", "\n".join(f"privileges {name} {{ call }}" for name in names))
         pushed = self.schema(SchemaRequest("update", (("main.fsl", text),)))
@@ -134,14 +134,11 @@ def test_only_the_current_owner_gets_current_data(store, place):
 
 
 @pytest.mark.parametrize("number", range(len(SECRET_READS)))
-def test_call_in_the_past_does_not_reach_the_present_through_a_set(store, number):
-    items, call = (
-        "let items = Array.sequence(0, 12).toSet()",
-        f"inCallback{number}(Project(1), items)",
-    )
+def test_call_in_the_past_does_not_reach_the_present(store, number):
+    call = f"inPresent{number}(Project(1))"
 
-    assert store.data(f"{items}; {call}", BOB) is True
-    assert store.data(f"{items}; at ({store.then}) {{ {call} }}", ADA) is False
+    assert store.data(call, BOB) is True
+    assert store.data(f"at ({store.then}) {{ {call} }}", ADA) is False
 
 
 @pytest.mark.parametrize(
