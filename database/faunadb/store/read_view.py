@@ -195,12 +195,17 @@ class ReadView:
         yield from self.index_rows(index, coll, terms, at=at).entries(coll)
 
     def scan_constraint(
-        self, index: IndexDefinition, coll: CollectionDefinition, terms: Sequence[Value]
+        self,
+        index: IndexDefinition,
+        coll: CollectionDefinition,
+        terms: Sequence[Value],
+        *,
+        at: int | None = None,
     ) -> Iterator[IndexEntry]:
         """Yield the entries of a unique constraint whose terms equal these, as 1 equals 1.0."""
         terms = [resolved(term, Time.from_micros(self._buffer.ts)) for term in terms]
         for equal in terms_to_look_up(self._buffer, coll, index, terms):
-            yield from self.scan_index(index, coll.id, equal)
+            yield from self.scan_index(index, coll.id, equal, at=at)
 
     def index_rows(
         self,

@@ -44,7 +44,7 @@ def upsert(
 
     match [doc for doc in holders() if read(rt, doc) is not None]:
         case []:
-            _check_not_deleted(rt, coll, index, terms)
+            _check_not_deleted(rt, definition, index, terms)
             computed = definition.computed_field_names
             stored_key = {name: value for name, value in key.items() if name not in computed}
             written = writes.create(rt, coll, _merged(stored_key, data))
@@ -63,12 +63,14 @@ def upsert(
     return written
 
 
-def _check_not_deleted(rt: Runtime, coll: int, index: IndexDefinition, terms: list[Value]) -> None:
+def _check_not_deleted(
+    rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, terms: list[Value]
+) -> None:
     """Raise `outdated_page` rather than create a deleted document again from a page's copy."""
-    at = rt.pages.copied_us(rt.view, coll) if rt.pages and rt.pages.are_current else None
+    at = rt.pages.copied_us(rt.view, coll.id) if rt.pages and rt.pages.are_current else None
     if at is not None and index.is_complete_at(at):
         rt.charge(READ_STEPS)
-        if next(rt.view.scan_index(index, coll, terms, at=at), None) is not None:
+        if next(rt.view.scan_constraint(index, coll, terms, at=at), None) is not None:
             raise outdated_page("The document with this key has been deleted or changed")
 
 

@@ -442,7 +442,12 @@ class View(Protocol):
         ...
 
     def scan_constraint(
-        self, index: IndexDefinition, coll: CollectionDefinition, terms: Sequence[Value]
+        self,
+        index: IndexDefinition,
+        coll: CollectionDefinition,
+        terms: Sequence[Value],
+        *,
+        at: int | None = None,
     ) -> Iterator[IndexEntry]:
         """Yield the entries of a unique constraint whose terms equal these, as 1 equals 1.0."""
         ...

@@ -53,6 +53,23 @@ def test_job_is_right_or_writes_nothing(source, job):
         assert store.data(sums) == expected, (third, fourth)
 
 
+@pytest.mark.parametrize("fields", ["n", "nm", "ijkn"])
+@pytest.mark.parametrize(("stored", "asked"), [("2", "2.0"), ("2.0", "2"), ("[2]", "[2.0]")])
+def test_upsert_with_an_equal_number_does_not_revive_a_deleted_document(fields, stored, asked):
+    store = store_with(f"collection A {{ unique [{', '.join('.' + name for name in fields)}] }}")
+
+    def key(value):
+        return "{ " + ", ".join(f"{name}: {value}" for name in fields) + " }"
+
+    store.data(f"A.create({key(1)}); A.create({key(stored)}); null")
+    cursor = store.data("(A.all() { id }).take(9).paginate(1).after")
+    store.data("A.all().last()!.delete(); null")
+    job = f"Set.paginate(c).data.forEach(r => A.upsert({key(asked)}, {{}}))"
+
+    assert store.error(job, c=cursor) == "outdated_page"
+    assert store.data("A.all().count()") == 1
+
+
 def test_copy_into_another_collection_has_the_snapshot():
     store = store_with("collection A {}\ncollection Copy {}")
     store.data("[1, 2].forEach(n => A.create({ id: n, sum: 100 }))")
