@@ -32,6 +32,7 @@ import tempfile
 import time
 import traceback
 from collections.abc import Iterator
+from itertools import batched
 from pathlib import Path
 
 import hypothesis
@@ -45,7 +46,8 @@ CHECKOUT = Path(__file__).parents[2]
 # A run hangs if it exceeds either limit. Only the first is tight, because the machine may be busy.
 RUN_CPU_S_MAX = 60  # the slowest test takes 5 s
 RUN_S_MAX = 600.0
-BASELINE_FACTOR = 5  # the run without a mutation has all the tests, and this multiple of the limits
+BASELINE_TESTS = 50  # in one run without a mutation
+BASELINE_FACTOR = 5  # such a run has this multiple of the limits
 EXCLUDED = ("e2e", "integration", "fauna_operator", "fauna_plugin", "devcluster", "mutation")
 PRELOADED = (
     *("aiohttp.web", "asyncio", "click", "crc32c", "cryptography.x509", "httpx", "lmdb", "pdb"),
@@ -63,7 +65,7 @@ OPTIONS = [
 class Run(msgspec.Struct):
     """A forked process that runs `tests` in the source copy `slot`.
 
-    `mutation` is None for the baseline run.
+    `mutation` is None for a baseline run.
     """
 
     mutation: Mutation | None
@@ -165,14 +167,15 @@ def _make_slots(directory: Path, count: int) -> list[Path]:
 
 def _run_catalogue(mutations: list[Mutation], slots: list[Path]) -> list[str]:
     """Run the baseline and every mutation. Return one line for each unexpected outcome."""
-    tests = tuple(sorted({mutation.test for mutation in mutations}))
+    tests = sorted({mutation.test for mutation in mutations})
+    baselines = [(None, batch) for batch in batched(tests, BASELINE_TESTS, strict=False)]
     unexpected = []
     for run, result in _run_all(
-        [(None, tests), *((mutation, (mutation.test,)) for mutation in mutations)], slots
+        [*baselines, *((mutation, (mutation.test,)) for mutation in mutations)], slots
     ):
         if run.mutation is None:
-            problems = _baseline_problems(tests, result)
-            print(f"     {result.seconds:5.1f} s  {len(tests)} tests without a mutation")
+            problems = _baseline_problems(run.tests, result)
+            print(f"     {result.seconds:5.1f} s  {len(run.tests)} tests without a mutation")
         else:
             problems = _mutation_problems(run.mutation, result)
             flag = "FAIL" if problems else ""
