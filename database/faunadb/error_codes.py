@@ -234,7 +234,7 @@ ERROR_CODES = {
     ),
     "outdated_page": ErrorCode(
         "The query wrote a document that has changed since a page copied values from it.",
-        "Paginate the documents themselves, or make the projection the last method of the set.",
+        "Start again from the first page. To avoid the error, paginate the documents themselves.",
         "how-to/queries.md#write-the-documents-of-a-page",
     ),
     "permission_denied": ErrorCode(

@@ -100,6 +100,13 @@ MUTATIONS = (
         test=f"{PAGES}::test_copied_value_loses_no_update_however_the_document_is_found",
     ),
     Mutation(
+        name="cursor of a function with a role shows versions that its filter has not seen",
+        file=PAGE_TIME,
+        old="return bool(self.context.function_role) and",
+        new="return False and",
+        test=f"{LAWS}/test_page_jobs.py::test_cursor_of_a_function_never_shows_what_its_filter_now_excludes",
+    ),
+    Mutation(
         name="watched fields decide about an add",
         file="fql/executor/set_events.py",
         old="        if was_member and not (\n",

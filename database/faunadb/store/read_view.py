@@ -4,6 +4,7 @@ A read sees the snapshot with the query's own writes on top. A historical read (
 stored versions. Every read passes through a `Buffer`, which records it in the read set.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from types import NoneType
@@ -95,17 +96,20 @@ class ReadView:
         """Return the read set so far, including the consumed part of unfinished scans."""
         return self._buffer.reads()
 
-    def collections_read(self) -> set[int]:
-        """Return the user collections whose documents or indexes are in the read set so far."""
+    def collections_read(self) -> dict[int, bool]:
+        """Return the user collections whose documents or indexes are in the read set so far.
+
+        The value is True if the only read was that of one document by its ID.
+        """
         reads = self.reads()
-        found = (*reads.points, *(start for start, _ in reads.ranges))
-        owned = (key for key in found if key[:1] in (keys.DOCUMENTS, keys.INDEXES))
-        numbers = {keys.key_owner(key)[1] for key in owned}
-        return {
-            coll.id
-            for coll in self.schema.collections.values()
-            if coll.id in numbers or any(index.id in numbers for index in coll.backing_indexes)
-        }
+        points = _count_by_owner(reads.points)
+        scans = _count_by_owner(start for start, _ in reads.ranges)
+        found = {}
+        for coll in self.schema.collections.values():
+            owners = (coll.id, *(index.id for index in coll.backing_indexes))
+            if count := sum(points[owner] + scans[owner] for owner in owners):
+                found[coll.id] = count == points[coll.id] == 1
+        return found
 
     @property
     def valid_before(self) -> int | None:
@@ -444,3 +448,9 @@ class ReadView:
         self, coll: CollectionDefinition, name: str, document: Document, now_us: int
     ) -> Value:
         return self._computer(self.schema).compute(coll, name, document, now_us)
+
+
+def _count_by_owner(found: Iterable[bytes]) -> Counter[int]:
+    """Count the keys of documents and of index entries by the ID of their collection or index."""
+    owned = (key for key in found if key[:1] in (keys.DOCUMENTS, keys.INDEXES))
+    return Counter(keys.key_owner(key)[1] for key in owned)

@@ -48,6 +48,7 @@ from faunadb.fql.documents.writes import (
     explicit_id,
     record_write,
     reject_reserved_fields,
+    ttl_failures,
     version_to_replace,
 )
 from faunadb.fql.migrations.planner import plan_migration
@@ -257,6 +258,7 @@ def validate_definition(
         raise constraint_error(action, subject, failures)
     reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
     failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
+    failures = failures or ttl_failures(stored.get("ttl"))
     before: Fields = {} if old is None else old.data
     failures += [
         (((key,),), "Failed to update field because it is readonly")

@@ -48,7 +48,7 @@ from faunadb.fql.runtime.values import Doc
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import USER_COLLECTION_MIN, CollectionDefinition, SystemCollection
 from faunadb.model.times import TIME_MAX
-from faunadb.model.values import Ref, Time, flattened
+from faunadb.model.values import Ref, Time, TransactionTime, flattened
 
 Fields = dict[str, Any]
 _KEYS = int(SystemCollection.KEY)  # Looking up an enum member takes as long as a call.
@@ -350,6 +350,15 @@ def authorize_expiry(rt: Runtime, old: Document, ttl: Any) -> None:
         authorize(rt, "delete", old.coll, lambda: [predicate_document(rt, doc, old)])
 
 
+def ttl_failures(ttl: Any) -> list[ConstraintFailure]:
+    """Return the failure for a `ttl` that is neither null nor a time that is already known."""
+    if ttl is None or type(ttl) is Time:
+        return []
+    if type(ttl) is TransactionTime:
+        return [((("ttl",),), "Cannot be `TransactionTime()`. Use `Time.now()`.")]
+    return [((("ttl",),), f"Expected Time | Null, provided {provided_type(ttl)}")]
+
+
 def put(
     rt: Runtime,
     definition: CollectionDefinition,
@@ -364,8 +373,8 @@ def put(
     """
     action, subject = description
     failures = check_fields(rt, definition, fields) if definition.fields else []
-    if ttl is not None and type(ttl) is not Time:
-        failures.append(((("ttl",),), f"Expected Time | Null, provided {provided_type(ttl)}"))
+    if ttl is not None:
+        failures += ttl_failures(ttl)
     if failures:
         raise constraint_error(action, subject, failures)
     stored = fields

@@ -6,23 +6,25 @@ A cursor stores the elements of an array, and those of a sorted set if its query
 
 from collections.abc import Iterator
 
-from faunadb.fql.executor.sets import AllSet, ArraySet, IndexSet, parts_of
+from faunadb.fql.executor.sets import ArraySet, parts_of
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import SetValue
 
 
-def copied_collections(rt: Runtime, source: SetValue, stored: SetValue) -> list[int]:
-    """Return the IDs of the origins for a cursor that has `stored` in place of `source`.
+def copied_collections(rt: Runtime, stored: SetValue) -> list[int]:
+    """Return the IDs of the origins for a cursor with the set `stored`.
 
-    A collection that the query has written counts only if it is a base of `source`. A job would
-    otherwise fail when it updates the document that records its progress.
+    A collection does not count if the query has written it, and has read only one document of it
+    by ID. A job would otherwise fail when it updates the document that records its progress.
     """
     arrays = (part.items for part in _leaves(rt, stored) if type(part) is ArraySet)
     if all({dict, list}.isdisjoint(map(type, items)) for items in arrays):
         return []
-    read = {coll for coll in rt.view.collections_read() if ("documents", coll) not in rt.changed}
-    bases = {part.coll for part in _leaves(rt, source) if isinstance(part, AllSet | IndexSet)}
-    return sorted(read | bases)
+    return sorted(
+        coll
+        for coll, is_one_document in rt.view.collections_read().items()
+        if not (is_one_document and ("documents", coll) in rt.changed)
+    )
 
 
 def _leaves(rt: Runtime, source: SetValue) -> Iterator[SetValue]:

@@ -15,7 +15,15 @@ from faunadb.fql.runtime.documents import SPECIAL_FIELDS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.field_reads import FieldRead, field_reads
 from faunadb.fql.syntax.parser import parse_closure
-from faunadb.model.migration_steps import Drop, Move, MoveWildcard, Split, affected_paths
+from faunadb.model.migration_steps import (
+    Add,
+    Drop,
+    Move,
+    MoveConflicts,
+    MoveWildcard,
+    Split,
+    affected_paths,
+)
 from faunadb.model.schema import CollectionDefinition
 from faunadb.model.value_codec import encode_value
 
@@ -100,6 +108,9 @@ def check_sort_fields(rt: Runtime, issued_us: int, code: TokenCode) -> None:
     for coll in rt.schema.collections.values():
         is_own = coll.id in code.collections
         steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
+        if not any(isinstance(step, MoveConflicts | MoveWildcard) for step in steps):
+            # Without a wildcard, a new field had no values that it could displace.
+            steps = [step for step in steps if type(step) is not Add or step.value is not None]
         for path in (path for step in steps for path in affected_paths(step)):
             if names.has_computed or any(names.includes(name, is_own=is_own) for name in path):
                 raise _taken("may be sorted or filtered by", coll, path, "filled")

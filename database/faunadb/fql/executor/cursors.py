@@ -157,12 +157,11 @@ def encode_cursor(
     snapshot = rt.base_at
     if snapshot is None and not rt.writes:
         snapshot = rt.view.before_writes_us if rt.may_write else rt.view.snapshot_ts
-    stored = source
     if snapshot is None and position is not None and is_first:
-        stored = freeze_order(rt, source)
+        source = freeze_order(rt, source)
     if copied is None:
-        copied = copied_collections(rt, source, stored)
-    text = _encrypt_token(rt, "page", snapshot, size, position, stored, copied)
+        copied = copied_collections(rt, source)
+    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied)
     return Cursor(text, begins_now=snapshot is None)
 
 

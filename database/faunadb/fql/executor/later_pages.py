@@ -47,7 +47,7 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
 
 def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position: Any) -> Page:
     """Read a page. In a query that may write, the last projections are applied to its documents."""
-    are_current = rt.pages is not None and rt.pages.are_current
+    are_current = rt.pages is not None and rt.pages.are_current and not time.is_fixed(rt)
     if rt.pages is not None and type(source) is MapSet:
         items, after = _page_at(rt, time, source.source, size, position)
         mapped = replace(source, source=ArraySet(items))

@@ -14,9 +14,12 @@ from faunadb.fql.runtime.state import Runtime
 
 
 def with_call_time(rt: Runtime, context: Context) -> Context:
-    """Return `context` with the time of the calling code's own `at`, if that code is limited."""
+    """Return `context` with the time of the calling code's own `at`, if that code is limited.
+
+    The time of an outer call stays, because its caller has the narrower limits.
+    """
     at = rt.at
-    if type(at) is not ReadTime:
+    if type(at) is not ReadTime or context.called_at is not None:
         return context
     chooser = rt.context_for(at.author)
     if chooser.role in SERVER_ROLES or chooser.function_role != rt.context.function_role:

@@ -7,7 +7,7 @@ the privileges of a cursor, and not `history_read` (safety rule 31 in `docs/inte
 A write that is computed from an earlier version would lose an update. `PageDocuments` therefore
 records what the pages of a query have shown. If the query then fails, or writes to a collection
 that they have read, `evaluate.run` starts it again. Its pages then select the same documents, but
-show current versions.
+show current versions, unless a function with a role reads them (`PageTime.is_fixed`).
 """
 
 from collections.abc import Callable, Iterator
@@ -54,6 +54,14 @@ class PageTime(int):
         role = rt.context.function_role
         is_trusted = not role or rt.caller.role in SERVER_ROLES
         return is_trusted or rt.context_for(self.context).function_role == role
+
+    def is_fixed(self, rt: Runtime) -> bool:
+        """Return whether the page keeps its versions even in a query that writes it.
+
+        The filter of a function with a role may be all that hides a document from a limited caller,
+        and it has only accepted the version at the snapshot.
+        """
+        return bool(self.context.function_role) and rt.caller.role not in SERVER_ROLES
 
     def run[T](self, rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         """Return `read(*args)`, as a part of reading the page."""
@@ -102,7 +110,9 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
         return {k: one if type(one) in plain else pinned(rt, one, time) for k, one in value.items()}
     if rt.pages is not None:
         rt.pages.add(value)
-        if rt.pages.are_current:
+        if time.is_fixed(rt):
+            rt.pages.has_copies = True
+        elif rt.pages.are_current:
             return value
     if kind is Doc and value.at is None:
         return msgspec.structs.replace(value, at=time)
@@ -131,7 +141,7 @@ class PageDocuments:
 
     - `keys` has the `Doc.key` of each document.
     - `has_copies` is set if they had any other value, which may come from any document of the
-      collections that they read.
+      collections that they read. A document of a fixed page counts as such a value.
     - `has_reads` is set once the query has read one of the documents.
     - `are_current` is set for the second evaluation of the query.
     """
@@ -166,6 +176,6 @@ def outdated_page(change: str) -> QueryError:
     return QueryError(
         "outdated_page",
         f"{change} since the first page, and this page has values from before that. Nothing was "
-        "written. Paginate the documents themselves, or make the projection the last method of "
-        "the set.",
+        "written. Start again from the first page. Unless a function with a role reads the page, "
+        "a set of documents, or one that ends with its projection, avoids this error.",
     )

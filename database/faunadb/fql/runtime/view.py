@@ -328,8 +328,11 @@ class View(Protocol):
         """The earliest time at which each collection was read, if that is before the snapshot."""
         ...
 
-    def collections_read(self) -> set[int]:
-        """Return the user collections whose documents or indexes are in the read set so far."""
+    def collections_read(self) -> dict[int, bool]:
+        """Return the user collections whose documents or indexes are in the read set so far.
+
+        The value is True if the only read was that of one document by its ID.
+        """
         ...
 
     @property

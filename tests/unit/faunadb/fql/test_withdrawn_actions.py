@@ -69,3 +69,20 @@ def test_shorter_life_of_a_token_needs_the_privilege_to_delete(delete):
 
         is_shorter = after is not None and (before is None or after < before)
         assert is_allowed == (delete == "true" or not is_shorter), text
+
+
+@pytest.mark.parametrize(
+    "create",
+    ["Draft.create({ FIELDS })", "Key.create({ role: 'server', FIELDS })",
+     "Token.create({ document: Draft.create({}), FIELDS })"],
+)  # fmt: skip
+def test_transaction_time_is_refused_as_an_expiry(create):
+    store = store_with("[]")
+    name = create.partition(".")[0]
+    store.data(create.replace("FIELDS", f"id: 1, ttl: {expiry(1)}"))
+
+    for write in (create, f"{name}(1).update({{ FIELDS }})"):
+        response = store.query(write.replace("FIELDS", "ttl: TransactionTime()"))
+        [failure] = response["data"]["constraint_failures"]
+        assert "`Time.now()`" in failure["message"]
+    assert store.data(f"{name}(1).ttl == {expiry(1)}") is True

@@ -70,6 +70,61 @@ def test_upsert_with_an_equal_number_does_not_revive_a_deleted_document(fields, 
     assert store.data("A.all().count()") == 1
 
 
+@pytest.mark.parametrize(
+    "write", ["null", "A.create({ n: 9 })", "A(1).update({ sum: 0 })", "A(3).update({ sum: 100 })"]
+)
+@pytest.mark.parametrize(
+    "source",
+    [
+        "(A.all().toArray() { id, sum }).toSet()",
+        "[1, 2, 3].map(n => A(n) { id, sum }).toSet()",
+        "[1, 2, 3].toSet().map(n => A(n) { id, sum }).order(.id)",
+        "[1].toSet().flatMap(_ => A.all() { id, sum }).order(.id)",
+    ],
+)
+def test_records_in_a_cursor_lose_no_update_whatever_its_query_wrote(source, write):
+    store = store_with("collection A {}")
+    store.data("[1, 2, 3].forEach(n => A.create({ id: n, sum: 100 }))")
+    cursor = store.data(f"{write}; ({source}).paginate(2).after")
+    store.data("A(3).update({ sum: 150 })")
+
+    job = "Set.paginate(c, 1).data.forEach(r => A(r.id).update({ sum: r.sum + 1 }))"
+
+    assert store.error(job, c=cursor) == "outdated_page"
+
+
+NOTES = """
+collection User {}
+collection Note { index byOwner { terms [.owner] } }
+@role(server) function mine(cursor, use) {
+  let page = if (cursor == null) SOURCE.paginate(1) else Set.paginate(cursor)
+  if (use == "add") Note.create({ text: "new" })
+  if (use == "mark") page.data.forEach(note => Note(note.id).update({ seen: true }))
+  { texts: page.data.map(.text), after: page.after }
+}
+role user { membership User
+  privileges mine { call } }
+"""
+
+
+@pytest.mark.parametrize("projection", ["", "{ id, text }", ".map(note => note)"])
+def test_cursor_of_a_function_never_shows_what_its_filter_now_excludes(projection):
+    store = store_with(NOTES.replace("SOURCE", f"(Note.byOwner(Query.identity()){projection})"))
+    store.data("[1, 2].forEach(id => User.create({ id: id }))")
+    store.data("[1, 2].forEach(id => Note.create({ id: id, owner: User(1), text: 'old' }))")
+    ada = store.data("Token.create({ document: User(1) }).secret")
+    cursor = store.data("mine(null, null).after", ada)
+    assert store.data("mine(c, 'mark').texts", ada, c=cursor) == ["old"]
+    store.data("Note(2).update({ owner: User(2), text: 'private', seen: null })")
+
+    assert store.data("mine(c, null).texts", ada, c=cursor) == ["old"]
+    assert store.data("mine(c, 'add').texts", ada, c=cursor) == ["old"]
+    aborted = store.query("abort([mine(c, null).texts, 'a'.replace('a', 'b')])", ada, c=cursor)
+    assert aborted["data"]["abort"] == [["old"], "b"]
+    assert store.error("mine(c, 'mark')", ada, c=cursor) == "outdated_page"
+    assert store.data("Note(2).seen") is None
+
+
 def test_copy_into_another_collection_has_the_snapshot():
     store = store_with("collection A {}\ncollection Copy {}")
     store.data("[1, 2].forEach(n => A.create({ id: n, sum: 100 }))")
@@ -94,6 +149,46 @@ def test_backfill_of_a_filtered_field_ends_a_cursor_and_an_event_source():
     assert store.error("Set.paginate(c)", c=filtered) == "invalid_cursor"
     assert "`.a`" in store.feed(FeedRequest(token, 16))["invalid"]
     assert len(store.data("Set.paginate(c, 9).data", c=whole)) == 3
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [
+        (
+            "collection T { to: { city: String, zip: String? }\n migrations { add .to.zip } }\n"
+            "collection U { x: Int? }"
+        ),
+        (
+            "collection T { to: { city: String } }\n"
+            "collection U { x: Int?\n city: String?\n migrations { add .city } }"
+        ),
+    ],
+)
+def test_new_empty_field_ends_no_cursor_and_no_event_source(schema):
+    store = store_with("collection T { to: { city: String } }\ncollection U { x: Int? }")
+    store.data("U.create({}); [1, 2].forEach(_ => T.create({ to: { city: 'a' } }))")
+    cursor = store.data("T.where(.to.city == 'a').paginate(1).after")
+    token = store.data("T.where(.to.city == 'a').eventSource()")
+
+    push(store, schema)
+    store.data("T.create({ to: { city: 'a' } })")
+
+    assert len(store.data("Set.paginate(c, 9).data", c=cursor)) == 1
+    assert [event["type"] for event in store.feed(FeedRequest(token, 16))["events"]] == ["add"]
+
+
+def test_new_field_that_displaces_a_filtered_value_ends_a_cursor():
+    store = store_with("collection T { odd: { *: Any }?\n *: Any }")
+    store.data("[1, 2].forEach(_ => T.create({ a: 'x' }))")
+    cursor = store.data("T.where(.a == 'x').paginate(1).after")
+
+    steps = "add .a\n move_conflicts .odd"
+    push(
+        store,
+        f"collection T {{ odd: {{ *: Any }}?\n a: Int?\n *: Any\n migrations {{ {steps} }} }}",
+    )
+
+    assert store.error("Set.paginate(c)", c=cursor) == "invalid_cursor"
 
 
 def test_watched_path_follows_a_reference():
