@@ -3,8 +3,9 @@
 It only rules nodes out, by the rules in `model/placement.py`. The scheduler chooses among the rest,
 and can find all of them full. Without permission to read Nodes, no node and no zone is known.
 
-Note: only `nodes_for`, `shortage` and `has_three_zones` always visit every node. A healthy cluster
-must not reach them. The methods for a volume visit them only if its member has no node.
+Note: only `nodes_for`, `shortage`, `displaceable` and `has_three_zones` always visit every node. A
+healthy cluster must not reach them. The methods for a volume visit them only if its member has no
+node.
 """
 
 from collections import Counter
@@ -22,6 +23,7 @@ from fauna_operator.render.pods import sample_pod, template_hash
 
 ZONES_MIN = 3  # of two zones, one always holds a majority
 NEW_MEMBER = 0  # in place of a member ID: a member that has no volume yet
+USED = "used by another member"
 
 
 @dataclass(frozen=True)
@@ -77,6 +79,16 @@ class Placement:
         ]
         return "" if "" in counts else ", ".join(parts)
 
+    def displaceable(self, member_id: int, others: Collection[int]) -> list[Pod]:
+        """Return the pods of `others` that keep a member from a node, if it has no free one."""
+        if not others or self.nodes_for(member_id):
+            return []
+        for node, why in self._verdicts(member_id, ()):
+            pods = self._occupants(member_id, node) if why == USED and node.is_schedulable else []
+            if pods and all(pod.member_id in others for pod in pods):
+                return pods
+        return []
+
     def suits_own_node(self, member_id: int, avoided_zones: Collection[str] = ()) -> bool:
         """Return False if a new pod could not take the place of the member's present one."""
         pod = self.observed.pod(member_id)
@@ -96,13 +108,16 @@ class Placement:
             return "out of reach of its volume"
         if self.zone_of(node) in avoided:
             return "in a zone that has its share of the voters"
+        return USED if self._occupants(member_id, node) else ""
+
+    def _occupants(self, member_id: int, node: Node) -> list[Pod]:
         # The anti-affinity of a running pod also keeps others away, whatever their own one is.
-        is_taken = any(
-            _shares(node, other, (*self._exclusive_labels, *pod.exclusive_labels))
+        return [
+            pod
             for pod, other in self._used_nodes
             if pod.member_id != member_id
-        )
-        return "used by another member" if is_taken else ""
+            and _shares(node, other, (*self._exclusive_labels, *pod.exclusive_labels))
+        ]
 
     @cached_property
     def _used_nodes(self) -> list[tuple[Pod, Node]]:

@@ -28,6 +28,7 @@ from fauna_operator.controllers.cluster.plan import (
     resources,
     rollout,
     root_secret,
+    scheduling,
     stores,
     zones,
 )
@@ -123,6 +124,8 @@ RULES = (
     Rule("detect_failed_rollout", rollout.detect_failed_rollout),
     Rule("ensure_pods", resources.ensure_pods),
     Rule("delete_broken_pods", resources.delete_broken_pods),
+    # Precedes every promotion, after which the member on that node could no longer give way.
+    Rule("reclaim_node", scheduling.reclaim_node, uses_node_list=True),
     Rule("redirect_pending_pods", zones.redirect_pending_pods, uses_node_list=True),
     # Runs without a leader, because a full disk may be the reason that there is none.
     Rule("resize_pvcs", resources.resize_pvcs),

@@ -66,6 +66,7 @@ INDEPENDENCE = {
     "detect_failed_rollout": Independence("the rollback", ("roll_out",)),
     "ensure_pods": Independence("the start of the member"),
     "delete_broken_pods": Independence("the restart of the failed member"),
+    "reclaim_node": Independence("the return of the voter to its node"),
     "redirect_pending_pods": Independence("the start of the member in another zone"),
     "resize_pvcs": Independence("the expansion of volumes"),
     "modify_pvcs": Independence("the new attributes of volumes"),

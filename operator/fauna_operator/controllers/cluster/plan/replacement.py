@@ -15,7 +15,7 @@ no member.
 from fauna_operator.controllers.cluster.drains import NODE_DRAIN
 from fauna_operator.controllers.cluster.plan import membership, roster, zones
 from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
-from fauna_operator.controllers.cluster.plan.scheduling import is_new
+from fauna_operator.controllers.cluster.plan.scheduling import is_displaced, is_new
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import has_wrong_class, has_wrong_size, in_use
 from fauna_operator.model import Delete, Peer
@@ -43,10 +43,12 @@ def recreate_unbound_pvcs(view: View) -> Outcome:
 
 
 def remove_unwanted_learner(view: View) -> Outcome:
-    """Remove a learner that is to be replaced before it has received any data."""
+    """Remove a learner that is to be replaced before it has any data, or that can never start."""
     for learner in view.configuration.learners:
         if learner.id in view.replacements and is_new(view, learner.id):
             return Outcome((membership.change(view, "remove", learner.id),))
+        if is_displaced(view, learner.id):
+            return Outcome((membership.change(view, "remove", learner.id),)).using_node_list()
     return NOTHING
 
 

@@ -123,7 +123,12 @@ def _blames_template(view: View, pod: Pod) -> bool:
         return False
     if unschedulable_reason(view, pod.member_id):  # a new member that has never run
         return False
-    return view.overdue(pod) and not view.lacks_working_node(pod) and not joining
+    good = view.observed.inventory.templates.spec
+    # An autoscaler removes an empty node, and adds none for a request that cannot fit.
+    may_not_fit = (
+        not pod.node and good is not None and good.resources != view.desired.spec.resources
+    )
+    return view.overdue(pod) and (may_not_fit or not view.lacks_working_node(pod)) and not joining
 
 
 def protect_deleted_pvcs(view: View) -> Outcome:

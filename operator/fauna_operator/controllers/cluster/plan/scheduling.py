@@ -4,14 +4,14 @@ An unschedulable new member does not block other operations, but its pod stays i
 queue. If nodes are scarce, it would take the node that is freed when another member's pod is
 deleted, and the cluster would trade a voter for an empty member. A rule that deletes a member's pod
 therefore also deletes the unschedulable pods of new members. They are recreated once all other
-members have a node.
+members have a node. If something else deletes a voter's pod, `reclaim_node` takes the node back.
 
 Note: an unschedulable member that has run before is treated differently. The new template may be
 unsatisfiable, and continuing the rollout would take down another voter.
 """
 
 from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
-from fauna_operator.controllers.cluster.plan.view import View
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod
 from fauna_operator.model.actions import Delete
 from fauna_operator.model.problems import QUOTA_EXCEEDED
@@ -91,3 +91,44 @@ def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ..
         for pod in view.observed.inventory.pods
         if pod.unschedulable and not pod.deleting and is_new(view, pod.member_id)
     )
+
+
+def reclaim_node(view: View) -> Outcome:
+    """Delete the pod of a learner that has taken the only node for a voter. It needs no leader."""
+    pods = view.observed.member_pods
+    for waiting in pods:
+        if not (waiting.unschedulable and _must_return(view, waiting)):
+            continue
+        learners = {pod.member_id for pod in pods if _is_learner(view, pod)}
+        if occupants := view.placement.displaceable(waiting.member_id, learners):
+            why = f"{waiting.name} needs its node"
+            deletes = (Delete("Pod", p.name, p.uid, p.resource_version, why) for p in occupants)
+            return Outcome((*evict_unschedulable_new_members(view, waiting), *deletes))
+    return NOTHING
+
+
+def is_displaced(view: View, learner_id: int) -> bool:
+    """Return whether a voter runs on the node of a pending learner's local volume."""
+    pod = view.observed.pod(learner_id)
+    pvc = view.observed.pvc(learner_id)
+    if pod is None or not pod.unschedulable or pvc is None or not pvc.nodes:
+        return False
+    voters = [peer.id for peer in view.configuration.voters]
+    return bool(view.placement.displaceable(learner_id, voters))
+
+
+def _must_return(view: View, pod: Pod) -> bool:
+    """Return whether a pod is that of a voter, unless a successor can take over from it."""
+    configuration = view.observed.configuration
+    if pod.deleting or configuration is None:
+        return not pod.deleting and not is_new(view, pod.member_id)
+    peer = next((each for each in configuration.voters if each.id == pod.member_id), None)
+    return peer is not None and not loss_reason(view, peer) and peer.id not in view.replacements
+
+
+def _is_learner(view: View, pod: Pod) -> bool:
+    """Return whether the quorum is known not to need a pod, and its volume would outlive it."""
+    configuration = view.observed.configuration
+    learners = () if configuration is None or configuration.pending else configuration.learners
+    is_learner = is_new(view, pod.member_id) or any(each.id == pod.member_id for each in learners)
+    return is_learner and not view.holds_deleted_pvc(pod)

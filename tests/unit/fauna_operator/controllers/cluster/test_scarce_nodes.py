@@ -1,0 +1,98 @@
+"""A voter's pod is deleted by somebody else while a new member waits for a node."""
+
+import random
+
+import pytest
+
+from support.k8s import zoned_cluster
+from support.k8s.fake_cluster import NAME, conditions
+from support.k8s.zoned_cluster import ZONE, started
+
+pytestmark = pytest.mark.slow
+READY = ("True", "AllMembersReady")
+SETTLED_S = 130.0  # also covers the time for which a member with data has precedence for a node
+
+
+def lose_pod(env, member_id):
+    del env.objects["Pod", f"{NAME}-{member_id}"]
+    env.run_kubelets()
+
+
+@pytest.mark.parametrize("storage", ["local", "zonal", "network"])
+@pytest.mark.parametrize(
+    ("zones", "change", "victims"),
+    [
+        ("a", {"replaceMembers": [1]}, [1]),
+        ("abc", {"replaceMembers": [3]}, [2]),
+        ("abc", {"replicas": 4}, [2]),
+        ("abc", {"replicas": 5}, [2, 3]),
+    ],
+)
+def test_voter_gets_its_node_back(storage, zones, change, victims):
+    env = started(zones, storage, replicas=len(zones))
+    voters = set(env.voters)
+    env.edit(**change)
+    env.settle()
+
+    for victim in victims:
+        lose_pod(env, victim)
+        env.settle(SETTLED_S)
+        assert voters == set(env.voters) == env.alive()
+
+    env.add_nodes(zones * 2)
+    env.settle(SETTLED_S)
+    assert READY == conditions(env)["Ready"]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_voter_returns_after_a_long_drain(seed):
+    env = started("abc")
+    env.edit(replicas=5)
+    env.settle()
+    env.rng = random.Random(seed)
+    node = env.node_of(2)
+    node["spec"]["unschedulable"] = True
+    lose_pod(env, 2)
+    env.settle(SETTLED_S)
+
+    node["spec"]["unschedulable"] = False
+    env.run_kubelets()
+    env.settle()
+
+    assert {1, 2, 3} == env.alive()
+
+
+def test_successor_keeps_the_node_of_the_voter_that_it_replaces():
+    env = started("abc")
+    env.edit(replaceMembers=[3])
+    env.settle()
+
+    lose_pod(env, 3)
+    env.settle(SETTLED_S)
+
+    assert [1, 2, 4] == sorted(env.voters)
+
+
+def test_request_that_fits_nowhere_is_rolled_back_after_the_empty_node_is_removed(monkeypatch):
+    feasible_nodes = zoned_cluster.feasible_nodes
+
+    def cpu(pod):
+        return pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]
+
+    def beside_daemon_sets(pod, *others):
+        return [] if cpu(pod) == "3900m" else feasible_nodes(pod, *others)
+
+    monkeypatch.setattr(zoned_cluster, "feasible_nodes", beside_daemon_sets)
+    env = started("abc", "zonal", updateStrategy={"memberReadyTimeout": "60s"})
+    nodes = {each: env.node_of(each) for each in env.voters}
+    env.edit(resources={"requests": {"cpu": "3900m"}})
+    operator = env.operator()
+    env.settle(30, operator)
+    (restarted,) = env.restarts
+
+    env.delete_node(nodes[restarted])
+    env.settle(SETTLED_S, operator)
+    env.add_nodes(nodes[restarted]["metadata"]["labels"][ZONE])
+    env.settle(30, operator)
+
+    assert {1, 2, 3} == env.alive()
