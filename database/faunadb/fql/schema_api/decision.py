@@ -126,7 +126,9 @@ def _describe_takeovers(
     names |= set(after.get("computed_fields") or ())
     for name in sorted(names - {field.name for field in live.fields} - live.computed_field_names):
         earlier = readers.earlier.of(before, (name,))
-        if labels := [each for each in readers.of(after, (name,)) if each in earlier]:
+        earlier += indexes_of(before, (name,))
+        later = readers.of(after, (name,)) + indexes_of(after, (name,))
+        if labels := [each for each in later if each in earlier]:
             yield (
                 f"replace the undefined field `{path_text((name,))}` of collection `{live.name}`, "
                 f"which {' and '.join(labels)} may still read with other values"

@@ -28,6 +28,7 @@ class _Reader(NamedTuple):
     label: str
     collection: str | None  # set if it reads the field from a document of this collection
     decides_access: bool
+    named: frozenset[str]  # the collections that its text names
 
 
 class FieldReaders:
@@ -41,7 +42,8 @@ class FieldReaders:
         """Describe the definitions that may read `path` of a collection after the changes.
 
         A name that is declared anywhere counts only if it is read from this collection, or from
-        an unknown value in code that decides about access. A computed name can be any name.
+        an unknown value in code that decides about access or names this collection. A computed
+        name can be any name.
         """
         name = str(path[-1])
         own = {collection["name"], collection.get("alias")} - {None}
@@ -50,7 +52,7 @@ class FieldReaders:
             for each in self._readers.get(name, ())
             if name not in self._declared
             or (each.collection in own and len(path) == 1)
-            or (each.decides_access and each.collection is None)
+            or (each.collection is None and (each.decides_access or own & each.named))
         }
         labels |= {
             each.label
@@ -89,11 +91,13 @@ class FieldReaders:
             is_hidden = coll in ADMIN_ONLY_COLLECTIONS and self._rt.caller.role != "admin"
             label = "an access rule" if is_hidden else f"{kind} `{name}`"
             for text, argument in _lambdas(fields):
+                named = frozenset(re.findall(r"\w+", text)) & collections
+                decides_access = text in called or coll in _RULES
                 with suppress(InvalidQuery):  # The push reports it.
                     for read in field_reads(parse_lambda(text)):
                         is_known = read.is_of_argument and argument in collections
                         source = argument if is_known else None
-                        reader = _Reader(label, source, text in called or coll in _RULES)
+                        reader = _Reader(label, source, decides_access, named)
                         readers.setdefault(read.name, set()).add(reader)
                 self._rt.charge(len(text))
         return readers

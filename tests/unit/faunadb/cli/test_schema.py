@@ -268,6 +268,36 @@ def test_field_that_takes_the_name_of_wildcard_values_needs_consent_if_they_are_
     assert was_read == ("which role `member` may still read with other values" in output)
 
 
+FEED = "function feed() { Note.where(.blocked != true) }"
+
+
+@pytest.mark.parametrize("after", TAKEOVERS)
+def test_takeover_needs_consent_for_a_function_that_names_the_collection(server, after):
+    server.push(f"collection Note {{ a: Any; *: Any }}\n{FEED}")
+
+    output = server.push(f"collection Note {{ *: Any; {after} }}\n{FEED}", status=1)
+
+    assert "which function `feed` may still read with other values" in output
+
+
+def test_rename_needs_consent_for_a_function_although_the_name_is_declared_elsewhere(server):
+    others = f"collection Other {{ blocked: Any }}\n{FEED}"
+    server.push(f"collection Note {{ blocked: Any; *: Any }}\n{others}")
+
+    renamed = "collection Note { b: Any; *: Any; migrations { move .blocked -> .b } }"
+
+    assert "function `feed` may still read as null" in server.push(f"{renamed}\n{others}", status=1)
+
+
+def test_takeover_of_an_indexed_field_needs_consent(server):
+    index = "index by { terms [.blocked] }"
+    server.push(f"collection Note {{ {index} }}")
+
+    output = server.push(f"collection Note {{ {index}; compute blocked = (_ => 1) }}", status=1)
+
+    assert "which index `by` may still read with other values" in output
+
+
 @pytest.mark.parametrize("after", TAKEOVERS[1:])
 def test_diff_names_the_wildcard_values_that_a_step_renames(server: Server, after: str) -> None:
     server.push("collection Note { a: Any; *: Any }")
