@@ -105,8 +105,13 @@ import_options = option_group(
         "--allow-access",
         is_flag=True,
         help="Create roles, access providers and credentials even if they apply to data, "
-        "identities or keys that the database already has. Also import references to IDs that "
-        "other documents have, and approve functions whose writer the export does not record.",
+        "identities or keys that the database already has. Also approve functions whose writer "
+        "the export does not record.",
+    ),
+    click.option(
+        "--trust-ids",
+        is_flag=True,
+        help="Import references to an ID even if the document that has it differs from its record.",
     ),
     click.option(
         "--dry-run", is_flag=True, help="Check the schema and every record, but write nothing."

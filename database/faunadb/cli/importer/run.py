@@ -91,6 +91,7 @@ class Options:
     schema: str
     no_schema: bool
     allow_access: bool
+    trust_ids: bool
     dry_run: bool
     write_schema: Path | None
     rejects: Path
@@ -350,7 +351,7 @@ class _Loader:
 
     def load(self) -> None:
         """Send the batches of all files, several at a time, and report them in order."""
-        if not (self._options.dry_run or self._options.allow_access):
+        if not (self._options.dry_run or self._options.trust_ids):
             self._colliding = set(self._find_collisions())
         total_bytes = sum(data.file.size_bytes for data in self._source.data)
         pending: deque[tuple[_Batch, Future[_Outcomes]]] = deque()

@@ -182,9 +182,14 @@ def _require_unchanged_file(
     A file may change only while every row of every version `has_ids`, by which it is recognized.
     """
     file_id = receipt_id(coll, [batch.file], ())
-    if (receipt := view.get(RECEIPTS, file_id)) is not None:
+    receipt = view.get(RECEIPTS, file_id)
+    digest = batch.digest
+    if receipt is None and digest.endswith(".gz"):  # 0.5.0 stored the suffix in the name.
+        receipt = view.get(RECEIPTS, receipt_id(coll, [f"{batch.file}.gz"], ()))
+        digest = digest.removesuffix(".gz")
+    if receipt is not None:
         had_ids = receipt.data.get("has_ids", False)
-        if receipt.data["digest"] != batch.digest and not (had_ids and has_ids):
+        if receipt.data["digest"] != digest and not (had_ids and has_ids):
             raise QueryError(
                 FILE_CHANGED, "Rows without IDs cannot be matched with another version."
             )
@@ -351,7 +356,7 @@ class _BatchWriter:
             name, doc_id = min((colliding[each], each.id) for each in found)
             raise InvalidRecord(
                 f"it refers to the ID {doc_id} in {name}, whose record was rejected, and another "
-                "document may have that ID. If it is the same document, pass --allow-access."
+                "document may have that ID. If it is the same document, pass --trust-ids."
             )
 
     def _add(self, record: Record) -> None:

@@ -16,13 +16,14 @@ def add_bob(importer):
     importer.store.data("User.create({ id: '1', name: 'Bob' })")
 
 
+@pytest.mark.parametrize("options", [(), ("--allow-access",)])
 @pytest.mark.parametrize("alice", [ALICE, ALICE | {"ts": "today"}])
-def test_record_that_would_refer_to_another_document_is_rejected(importer, folder, alice):
+def test_record_that_would_refer_to_another_document_is_rejected(importer, folder, alice, options):
     add_bob(importer)
     write_export(folder, {"Memo": MEMOS, "User": [alice, tagged("User", 2)]})
 
     for _ in range(2):
-        importer.run(folder, status=3)
+        importer.run(folder, *options, status=3)
         assert ["2"] == importer.store.data(MEMO_IDS)
         assert "refers to the ID 1 in User" in importer.rejects()[0]["reason"]
 
@@ -41,9 +42,21 @@ def test_reference_to_a_changed_document_is_imported_on_request(importer, folder
     add_bob(importer)
     write_export(folder, {"Memo": MEMOS, "User": [ALICE]})
 
-    importer.run(folder, "--allow-access", status=3)
+    importer.run(folder, "--trust-ids", status=3)
 
     assert ["1", "2"] == importer.store.data(MEMO_IDS)
+
+
+def test_trust_in_ids_restores_no_deleted_password(importer, folder):
+    store = importer.store
+    push(store, "collection User {}")
+    store.data("Credential.create({ document: User.create({ id: '1' }), password: 'old' }).id")
+    export(store, folder)
+    store.data("Credential.all().forEach(.delete())")
+
+    importer.run(folder, "--trust-ids", status=3)
+
+    assert 0 == store.data("Credential.all().count()")
 
 
 def test_reference_to_an_identical_document_is_imported(importer, folder):

@@ -4,6 +4,9 @@ import gzip
 import json
 
 import pytest
+from msgspec.structs import replace
+
+from faunadb.cli.importer.run import _Loader
 
 
 def load(importer, name, text, *options, status=0):
@@ -150,4 +153,23 @@ def test_compressed_copy_does_not_duplicate_rows(importer, names):
     assert "has changed" in importer.run(second, "--collection=A", status=1).stderr
 
     importer.run(first, "--collection=A")
+    assert [1] == values(importer)
+
+
+def test_compressed_file_that_0_5_0_has_loaded_is_recognized(importer, monkeypatch):
+    file = importer.folder / "a.csv.gz"
+    file.write_bytes(gzip.compress(b"n\n1\n"))
+    header = _Loader._header
+
+    def old_header(*arguments):
+        new = header(*arguments)
+        return replace(new, file=f"{new.file}.gz", digest=new.digest.removesuffix(".gz"))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(_Loader, "_header", old_header)
+        importer.run(file, "--collection=A")
+    importer.run(file, "--collection=A")
+    file.write_bytes(gzip.compress(b"n\n1\n2\n"))
+
+    assert "has changed" in importer.run(file, "--collection=A", status=1).stderr
     assert [1] == values(importer)
