@@ -95,9 +95,16 @@ MUTATIONS = (
     Mutation(
         name="value that a page has copied overwrites a later update",
         file=PAGE_TIME,
-        old="            self.has_copies = True\n",
-        new="            return\n",
+        old="if kind is not Doc or is_fixed:",
+        new="if is_fixed:",
         test=f"{PAGES}::test_copied_value_loses_no_update_however_the_document_is_found",
+    ),
+    Mutation(
+        name="value that a page has copied brings back a deleted document",
+        file=PAGE_TIME,
+        old="if latest is None or (latest.ts or 0) > copied_us:",
+        new="if False:",
+        test=f"{LAWS}/test_page_jobs.py::test_job_that_creates_missing_documents_undoes_no_deletion",
     ),
     Mutation(
         name="cursor of a function with a role shows versions that its filter has not seen",

@@ -156,8 +156,8 @@ MUTATIONS = (
     Mutation(
         name="unique constraint admits 1.0 beside 1",
         file="store/writes/constraints.py",
-        old="    if entry.terms:\n",
-        new="    if False:\n",
+        old="    if not entry.terms:\n",
+        new="    if True:\n",
         test="tests/unit/faunadb/fql/test_unique_numbers.py::test_write_is_refused_exactly_if_another_document_has_equal_terms",
     ),
     Mutation(

@@ -26,7 +26,7 @@ from faunadb.store.cache_ports import CachedCollection, CacheSource
 from faunadb.store.documents import DecodedVersions
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
 from faunadb.store.indexes.commit_time import FieldEvaluator
-from faunadb.store.indexes.entries import IndexContext, check_current
+from faunadb.store.indexes.entries import IndexContext, check_current, compute_entries
 from faunadb.store.indexes.history import historical_entries, history_unavailable
 from faunadb.store.indexes.text_search import TextSearch
 from faunadb.store.indexes.totals import decode_total
@@ -45,7 +45,7 @@ from faunadb.store.probe import IndexProbe, full_position
 from faunadb.store.row_blocks import DocumentLookup, EntryBlock
 from faunadb.store.rows import DocumentRows, EntrySpan, IndexRows
 from faunadb.store.writes.buffer import Buffer
-from faunadb.store.writes.constraints import terms_to_look_up
+from faunadb.store.writes.constraints import equal_heads, terms_to_look_up
 from faunadb.store.writes.effects import ReadSet
 
 LOOKUPS_BYTES_MAX = 256 * 1024  # Of the covered values that one call of `lookups` returns.
@@ -199,17 +199,25 @@ class ReadView:
         yield from self.index_rows(index, coll, terms, at=at).entries(coll)
 
     def scan_constraint(
-        self,
-        index: IndexDefinition,
-        coll: CollectionDefinition,
-        terms: Sequence[Value],
-        *,
-        at: int | None = None,
+        self, index: IndexDefinition, coll: CollectionDefinition, terms: Sequence[Value]
     ) -> Iterator[IndexEntry]:
         """Yield the entries of a unique constraint whose terms equal these, as 1 equals 1.0."""
         terms = [resolved(term, Time.from_micros(self._buffer.ts)) for term in terms]
         for equal in terms_to_look_up(self._buffer, coll, index, terms):
-            yield from self.scan_index(index, coll.id, equal, at=at)
+            yield from self.scan_index(index, coll.id, equal)
+
+    def former_holders(self, coll: CollectionDefinition, new: Document, at: int) -> Iterator[int]:
+        """Yield the IDs of the documents that had the ID or a unique key of `new` at a time."""
+        if self.get(coll.id, new.id, at=at) is not None:
+            yield new.id
+        past = self._historical_ts(at, coll.id)
+        context = self._index_context(coll)
+        for index in coll.constraints:
+            entries = compute_entries(context, index, new) if index.is_complete_at(at) else {}
+            for prefix, entry in entries.items():
+                for head in equal_heads(self._buffer, coll, index, prefix, entry):
+                    pairs = self._live(head, keys.successor(head), reverse=False, past=past)
+                    yield from (holder.id for holder in IndexRows(pairs).entries(coll.id))
 
     def index_rows(
         self,

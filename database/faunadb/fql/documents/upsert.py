@@ -15,7 +15,6 @@ from faunadb.fql.documents.writes import Fields
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import read
 from faunadb.fql.runtime.errors import invalid_argument, query_error
-from faunadb.fql.runtime.page_time import outdated_page
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.storable import Path, path_text, to_stored, without_nulls
 from faunadb.fql.runtime.values import Doc
@@ -44,7 +43,6 @@ def upsert(
 
     match [doc for doc in holders() if read(rt, doc) is not None]:
         case []:
-            _check_not_deleted(rt, definition, index, terms)
             computed = definition.computed_field_names
             stored_key = {name: value for name, value in key.items() if name not in computed}
             written = writes.create(rt, coll, _merged(stored_key, data))
@@ -61,17 +59,6 @@ def upsert(
     if may_differ and all(doc.id != written.id for doc in holders()):
         raise invalid_argument("data", "the written document must have the values of `key`")
     return written
-
-
-def _check_not_deleted(
-    rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, terms: list[Value]
-) -> None:
-    """Raise `outdated_page` rather than create a deleted document again from a page's copy."""
-    at = rt.pages.copied_us(rt.view, coll.id) if rt.pages and rt.pages.are_current else None
-    if at is not None and index.is_complete_at(at):
-        rt.charge(READ_STEPS)
-        if next(rt.view.scan_constraint(index, coll, terms, at=at), None) is not None:
-            raise outdated_page("The document with this key has been deleted or changed")
 
 
 def _constraint(coll: CollectionDefinition, key: Fields) -> tuple[IndexDefinition, list[Value]]:

@@ -123,6 +123,9 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
         reject_reserved_fields(data, _RESERVED_EXCEPT_ID, "create", subject)
     fields = apply_defaults(rt, definition, provided, "create", subject)
     put(rt, definition, doc, fields, ttl, ("create", subject))
+    if rt.pages is not None:
+        assert doc.version is not None
+        rt.pages.check_creation(rt, definition, doc.version)
     doc.author = rt.context
     return doc
 

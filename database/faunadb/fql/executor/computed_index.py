@@ -80,6 +80,7 @@ class _NoReadView:
         self._reject()
 
     scan_index: Any = scan
+    former_holders: Any = scan
     scan_constraint = collections_read = rows = index_rows = totals = probe = search = _reject
 
 

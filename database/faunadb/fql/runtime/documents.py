@@ -215,7 +215,7 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     if at is not None:
         if type(at) is PageTime:
             if rt.pages is not None:
-                rt.pages.add(doc)
+                rt.pages.keys.add(doc.key)
                 rt.pages.has_reads = True
             return on_page(rt, at, _read_on_page, rt, doc)
         if type(at) is ReadTime:

@@ -17,10 +17,12 @@ from typing import Any, Self
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.context import SERVER_ROLES, Context
 from faunadb.fql.runtime.state import Past, Runtime
 from faunadb.fql.runtime.values import Doc, Id, SetValue
 from faunadb.fql.runtime.view import Document, View
+from faunadb.model.schema import CollectionDefinition
 from faunadb.model.values import Date, Time
 
 _PLAIN = frozenset({type(None), bool, int, float, str, Id, Time, Date})
@@ -109,10 +111,12 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
             return [one if type(one) in plain else pinned(rt, one, time) for one in value]
         return {k: one if type(one) in plain else pinned(rt, one, time) for k, one in value.items()}
     if rt.pages is not None:
-        rt.pages.add(value)
-        if time.is_fixed(rt):
-            rt.pages.has_copies = True
-        elif rt.pages.are_current:
+        is_fixed = time.is_fixed(rt)
+        if kind is Doc:
+            rt.pages.keys.add(value.key)
+        if kind is not Doc or is_fixed:
+            rt.pages.copies_us = min(time.micros, rt.pages.copies_us or time.micros)
+        if rt.pages.are_current and not is_fixed:
             return value
     if kind is Doc and value.at is None:
         return msgspec.structs.replace(value, at=time)
@@ -140,38 +144,47 @@ class PageDocuments:
     """What the later pages of a query which may write have shown.
 
     - `keys` has the `Doc.key` of each document.
-    - `has_copies` is set if they had any other value, which may come from any document of the
-      collections that they read. A document of a fixed page counts as such a value.
+    - `copies_us` is the earliest snapshot of a page with any other value, which may come from any
+      document of the collections that they read. A document of a fixed page counts as such a value.
     - `has_reads` is set once the query has read one of the documents.
     - `are_current` is set for the second evaluation of the query.
     """
 
     are_current: bool
     keys: set[tuple[int, int | str]] = field(default_factory=set)
-    has_copies: bool = False
+    copies_us: int | None = None
     has_reads: bool = False
-
-    def add(self, value: Any) -> None:
-        if type(value) is Doc:
-            self.keys.add(value.key)
-        else:
-            self.has_copies = True
 
     def copied_us(self, view: View, coll: int) -> int | None:
         """Return the time of the values that may have been copied from a collection, if any."""
-        return view.past_reads.get(coll) if self.has_copies else None
+        return self.copies_us if coll in view.past_reads else None
 
     def check_write(self, view: View, doc: Doc, current: Document | None) -> None:
         """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
-        has_values = (self.has_copies or self.has_reads) and doc.coll in view.past_reads
+        has_values = (self.copies_us or self.has_reads) and doc.coll in view.past_reads
         if not self.are_current and (has_values or doc.key in self.keys):
             raise PageIsWritten
         copied_us = self.copied_us(view, doc.coll)
         if copied_us is not None and ((current and current.ts) or 0) > copied_us:
-            raise outdated_page(f"The document with id {doc.id} has changed")
+            raise _outdated_page(f"The document with id {doc.id} has changed")
+
+    def check_creation(self, rt: Runtime, coll: CollectionDefinition, new: Document) -> None:
+        """Raise `outdated_page` if `new` could bring back a document from its copy in a page.
+
+        That is one with the same ID or unique key, which an earlier query has deleted or changed.
+        """
+        view = rt.view
+        if (copied_us := self.copied_us(view, coll.id)) is None:
+            return
+        rt.charge(READ_STEPS * (1 + len(coll.constraints)))
+        for doc_id in view.former_holders(coll, new, copied_us):
+            rt.charge(READ_STEPS)
+            latest = view.get(coll.id, doc_id, at=view.before_writes_us)
+            if latest is None or (latest.ts or 0) > copied_us:
+                raise _outdated_page("The document with this ID or key has been deleted or changed")
 
 
-def outdated_page(change: str) -> QueryError:
+def _outdated_page(change: str) -> QueryError:
     """Return the error for a write that is computed from the copies in a page."""
     return QueryError(
         "outdated_page",

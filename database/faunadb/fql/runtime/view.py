@@ -445,14 +445,13 @@ class View(Protocol):
         ...
 
     def scan_constraint(
-        self,
-        index: IndexDefinition,
-        coll: CollectionDefinition,
-        terms: Sequence[Value],
-        *,
-        at: int | None = None,
+        self, index: IndexDefinition, coll: CollectionDefinition, terms: Sequence[Value]
     ) -> Iterator[IndexEntry]:
         """Yield the entries of a unique constraint whose terms equal these, as 1 equals 1.0."""
+        ...
+
+    def former_holders(self, coll: CollectionDefinition, new: Document, at: int) -> Iterator[int]:
+        """Yield the IDs of the documents that had the ID or a unique key of `new` at a time."""
         ...
 
     def index_rows(

@@ -55,17 +55,23 @@ def other_holder(
     buffer: Buffer, coll: CollectionDefinition, index: IndexDefinition, prefix: bytes, entry: Entry
 ) -> int | None:
     """Return the ID of another live document with the terms of a unique entry, if there is one."""
-    if entry.is_unlisted:
-        return None
-    heads: Iterable[bytes] = (prefix[: -keys.ID_BYTES],)
-    if entry.terms:
-        found = terms_to_look_up(buffer, coll, index, entry.terms)
-        heads = (keys.terms_prefix(buffer.scope, index.id, terms) for terms in found)
-    for head in heads:
+    for head in equal_heads(buffer, coll, index, prefix, entry):
         for holder in holders_of(buffer, head):
             if holder != keys.entry_doc_id(prefix):
                 return holder
     return None
+
+
+def equal_heads(
+    buffer: Buffer, coll: CollectionDefinition, index: IndexDefinition, prefix: bytes, entry: Entry
+) -> Iterable[bytes]:
+    """Return each `terms_prefix` under which a document would conflict with a unique entry."""
+    if entry.is_unlisted:
+        return ()
+    if not entry.terms:
+        return (prefix[: -keys.ID_BYTES],)
+    found = terms_to_look_up(buffer, coll, index, entry.terms)
+    return (keys.terms_prefix(buffer.scope, index.id, terms) for terms in found)
 
 
 def terms_to_look_up(

@@ -70,6 +70,59 @@ def test_upsert_with_an_equal_number_does_not_revive_a_deleted_document(fields, 
     assert store.data("A.all().count()") == 1
 
 
+# A schema, the fields of the account `N`, and the lookup of the account in the record `r`.
+IDENTITIES = {
+    "id": ("", "id: N", "A(r.n)"),
+    "unique": ("unique [.n]", "", "A.firstWhere(.n == r.n)"),
+    "array": ("unique [mva(.all)]", "all: [N, N + 50]", "A.firstWhere(.n == r.n)"),
+    "computed": ("compute key = (.n * 2)\n unique [.key]", "", "A.firstWhere(.n == r.n)"),
+}
+
+
+@pytest.mark.parametrize("identity", IDENTITIES)
+@pytest.mark.parametrize("source", [*CURRENT_SETS, *COPIED_SETS])
+def test_job_that_creates_missing_documents_undoes_no_deletion(source, identity):
+    schema, fields, lookup = IDENTITIES[identity]
+    store = store_with(f"collection A {{ {schema} }}")
+    create = f"A.create({{ n: N, sum: SUM, {fields} }})"
+    new = create.replace("N", "r.n").replace("SUM", "r.sum + 1")
+    jobs = (
+        f"if ({lookup} == null) {new} else {lookup}!.update({{ sum: r.sum + 1 }})",
+        f"{{ {lookup}?.delete()\n {new} }}",
+    )
+    for job, deleted in product(jobs, ([], [3], [4], [1, 2], [3, 4])):
+        store.data("A.all().forEach(.delete())")
+        store.data(f"[1, 2, 3, 4].forEach(N => {create.replace('SUM', '100')})")
+        model = dict.fromkeys({1, 2, 3, 4} - {*deleted}, 100)
+        cursor = store.data(f"({source}).paginate(2).after")
+        store.data(f"A.where(a => {deleted}.includes(a.n)).forEach(.delete())")
+
+        records = "Set.paginate(c).data.map(r => { n: r.n, sum: r.sum })"
+        response = store.query(f"{records}.forEach(r => {job})", c=cursor)
+
+        if source in COPIED_SETS and {3, 4} & {*deleted}:
+            assert response["status"] == 400, (job, deleted)
+            assert response["data"]["code"] == "outdated_page"
+        else:
+            model |= {n: 101 for n in model if n > 2}
+        assert dict(store.data("A.all().map(a => [a.n, a.sum]).toArray()")) == model, (job, deleted)
+
+
+@pytest.mark.parametrize("order", ["", ".order(.n)"])
+def test_job_can_undo_what_happened_before_its_first_page(order):
+    store = store_with("collection A { unique [.n] }")
+    store.data("[1, 2, 3, 4].forEach(n => A.create({ id: n, n: n, sum: 100 }))")
+    before = store.data("Time.now().toString()")
+    store.data("A(3).delete(); A(4).update({ sum: 0 }); null")
+    old = f"at (Time('{before}')) {{ (A.all() {{ id, n, sum }}).take(9){order} }}"
+    cursor = store.data(f"({old}).paginate(2).after")
+
+    undo = "if (A(r.id).exists()) A(r.id).update({ sum: r.sum }) else A.create(r)"
+    store.data(f"Set.paginate(c).data.forEach(r => {undo})", c=cursor)
+
+    assert store.data("A.all().map(.sum).toArray()") == [100] * 4
+
+
 @pytest.mark.parametrize(
     "write", ["null", "A.create({ n: 9 })", "A(1).update({ sum: 0 })", "A(3).update({ sum: 100 })"]
 )
