@@ -102,9 +102,16 @@ MUTATIONS = (
     Mutation(
         name="value that a page has copied brings back a deleted document",
         file=PAGE_TIME,
-        old="if latest is None or (latest.ts or 0) > copied_us:",
+        old="if not _is_unchanged(_committed_us(view, coll.id, doc_id), copied_us):",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_job_that_creates_missing_documents_undoes_no_deletion",
+    ),
+    Mutation(
+        name="page of a function with a role lacks the writes of its own query",
+        file=PAGE_TIME,
+        old="return _is_unchanged(self.committed_us[doc.key], time.micros)",
+        new="return False",
+        test=f"{LAWS}/test_page_jobs.py::test_job_on_a_later_page_acts_as_on_the_first",
     ),
     Mutation(
         name="cursor of a function with a role shows versions that its filter has not seen",

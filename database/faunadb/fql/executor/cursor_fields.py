@@ -22,6 +22,7 @@ from faunadb.model.migration_steps import (
     MoveConflicts,
     MoveWildcard,
     Split,
+    Step,
     affected_paths,
 )
 from faunadb.model.schema import CollectionDefinition
@@ -110,10 +111,23 @@ def check_sort_fields(rt: Runtime, issued_us: int, code: TokenCode) -> None:
         steps = [step for one in coll.migrations if one.before_us > issued_us for step in one.steps]
         if not any(isinstance(step, MoveConflicts | MoveWildcard) for step in steps):
             # Without a wildcard, a new field had no values that it could displace.
-            steps = [step for step in steps if type(step) is not Add or step.value is not None]
+            steps = [step for step in steps if not _adds_nothing(rt, issued_us, coll.id, step)]
         for path in (path for step in steps for path in affected_paths(step)):
             if names.has_computed or any(names.includes(name, is_own=is_own) for name in path):
                 raise _taken("may be sorted or filtered by", coll, path, "filled")
+
+
+def _adds_nothing(rt: Runtime, issued_us: int, coll: int, step: Step) -> bool:
+    """Return whether `step` adds a field without a value, and surely creates no object for it."""
+    match step:
+        case Add(path=(_,), value=None):
+            return True
+        case Add(path=(parent, _), value=None):
+            then = rt.view.with_schema_at(issued_us).schema
+            rt.charge(then.size_bytes >> 8)
+            before = then.collections.get(coll)
+            return before is not None and any(each.name == parent for each in before.fields)
+    return False
 
 
 def _taken(use: str, coll: CollectionDefinition, path: _Path, verb: str) -> OutdatedCursor:

@@ -32,6 +32,8 @@ def require_call_time(rt: Runtime, at: ReadTime) -> None:
     context = rt.context
     if at.author is context or at == context.called_at:
         return
+    if context.called_at is not None and at.author.called_at is context.called_at:
+        return  # This `at` is within the call, so the limits of the outer caller apply.
     chooser = rt.context_for(at.author)
     if chooser.role not in SERVER_ROLES and chooser.function_role != context.function_role:
         raise query_error(

@@ -7,7 +7,8 @@ the privileges of a cursor, and not `history_read` (safety rule 31 in `docs/inte
 A write that is computed from an earlier version would lose an update. `PageDocuments` therefore
 records what the pages of a query have shown. If the query then fails, or writes to a collection
 that they have read, `evaluate.run` starts it again. Its pages then select the same documents, but
-show current versions, unless a function with a role reads them (`PageTime.is_fixed`).
+show current versions. If a function with a role reads them (`PageTime.is_fixed`), that holds only
+for the documents that no other query has changed.
 """
 
 from collections.abc import Callable, Iterator
@@ -58,7 +59,7 @@ class PageTime(int):
         return is_trusted or rt.context_for(self.context).function_role == role
 
     def is_fixed(self, rt: Runtime) -> bool:
-        """Return whether the page keeps its versions even in a query that writes it.
+        """Return whether the page hides the changes of others even from a query that writes it.
 
         The filter of a function with a role may be all that hides a document from a limited caller,
         and it has only accepted the version at the snapshot.
@@ -147,6 +148,7 @@ class PageDocuments:
     - `copies_us` is the earliest snapshot of a page with any other value, which may come from any
       document of the collections that they read. A document of a fixed page counts as such a value.
     - `has_reads` is set once the query has read one of the documents.
+    - `committed_us` caches `_committed_us` by `Doc.key`.
     - `are_current` is set for the second evaluation of the query.
     """
 
@@ -154,6 +156,7 @@ class PageDocuments:
     keys: set[tuple[int, int | str]] = field(default_factory=set)
     copies_us: int | None = None
     has_reads: bool = False
+    committed_us: dict[tuple[int, int | str], int | None] = field(default_factory=dict)
 
     def copied_us(self, view: View, coll: int) -> int | None:
         """Return the time of the values that may have been copied from a collection, if any."""
@@ -164,9 +167,19 @@ class PageDocuments:
         has_values = (self.copies_us or self.has_reads) and doc.coll in view.past_reads
         if not self.are_current and (has_values or doc.key in self.keys):
             raise PageIsWritten
-        copied_us = self.copied_us(view, doc.coll)
-        if copied_us is not None and ((current and current.ts) or 0) > copied_us:
+        if current is None or (copied_us := self.copied_us(view, doc.coll)) is None:
+            return
+        if (current.ts or _committed_us(view, doc.coll, doc.id) or 0) > copied_us:
             raise _outdated_page(f"The document with id {doc.id} has changed")
+
+    def shows_present(self, rt: Runtime, doc: Doc, time: PageTime) -> bool:
+        """Return whether to read `doc` without its `time`, so that it has this query's writes."""
+        if not self.are_current or doc.coll not in rt.schema.collections or doc.id < 0:
+            return False
+        if doc.key not in self.committed_us:
+            rt.charge(READ_STEPS)
+            self.committed_us[doc.key] = _committed_us(rt.view, doc.coll, doc.id)
+        return _is_unchanged(self.committed_us[doc.key], time.micros)
 
     def check_creation(self, rt: Runtime, coll: CollectionDefinition, new: Document) -> None:
         """Raise `outdated_page` if `new` could bring back a document from its copy in a page.
@@ -179,9 +192,18 @@ class PageDocuments:
         rt.charge(READ_STEPS * (1 + len(coll.constraints)))
         for doc_id in view.former_holders(coll, new, copied_us):
             rt.charge(READ_STEPS)
-            latest = view.get(coll.id, doc_id, at=view.before_writes_us)
-            if latest is None or (latest.ts or 0) > copied_us:
+            if not _is_unchanged(_committed_us(view, coll.id, doc_id), copied_us):
                 raise _outdated_page("The document with this ID or key has been deleted or changed")
+
+
+def _committed_us(view: View, coll: int, doc_id: int) -> int | None:
+    """Return the `ts` of a document without this query's writes, or None if it is missing."""
+    found = view.get(coll, doc_id, at=view.before_writes_us)
+    return None if found is None else found.ts
+
+
+def _is_unchanged(committed_us: int | None, since_us: int) -> bool:
+    return committed_us is not None and committed_us <= since_us
 
 
 def _outdated_page(change: str) -> QueryError:

@@ -59,6 +59,8 @@ collection Project {{
 @role(server) function secretsAt(p, time) {{ if (p.isMine) at (time) {{ Secret.all().count() }} }}
 @role(reader) function secretText() {{ Secret(1)?.text }}
 @role(reader) function nestedAt(p, time) {{ if (p.isMine) at (time) {{ secretText() }} }}
+@role(server) function serverText() {{ Secret(1)?.text }}
+@role(reader) function serverAt(p, time) {{ if (p.isMine) at (time) {{ serverText() }} }}
 @role(server) function nameOf(p) {{ p.name }}
 @role(server) function formerOwner(time) {{ ownerOf(at (time) {{ Project(1) }}) }}
 @role(admin) function ownerOf(p) {{ p.owner.id }}
@@ -68,6 +70,7 @@ role reader {{
   privileges Secret {{ read\n history_read }}
   privileges Project {{ read\n history_read }}
   privileges secretText {{ call }}
+  privileges serverText {{ call }}
 }}
 role user {{
   membership User
@@ -93,7 +96,7 @@ class Store(EngineStore):
         super().__init__(typechecked=False)
         functions = []
         names = ["annotate", "nameOf", "formerOwner", "plainOwner", "secretAt", "secretsAt"]
-        names.append("nestedAt")
+        names += ["nestedAt", "serverAt"]
         for number, ((_, projects), check) in FORMS:
             owns = f"!{projects}.where({check}).isEmpty()"
             functions += [
@@ -151,7 +154,12 @@ def test_call_in_the_past_does_not_reach_the_present(store, number):
 
 @pytest.mark.parametrize(
     ("function", "shown", "hidden"),
-    [("secretAt", "gold", None), ("secretsAt", 1, 0), ("nestedAt", "gold", None)],
+    [
+        ("secretAt", "gold", None),
+        ("secretsAt", 1, 0),
+        ("nestedAt", "gold", None),
+        ("serverAt", "gold", None),
+    ],
 )
 def test_call_in_the_past_does_not_reach_a_later_time_through_at(store, function, shown, hidden):
     call = f'{function}(Project(1), Time.epoch({store.now_us}, "microseconds"))'

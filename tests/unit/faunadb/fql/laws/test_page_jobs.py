@@ -178,6 +178,85 @@ def test_cursor_of_a_function_never_shows_what_its_filter_now_excludes(projectio
     assert store.data("Note(2).seen") is None
 
 
+SHOP = """
+collection User {}
+collection Account {}
+collection Line {}
+collection Order {
+  compute credit = (.account.balance)
+  compute lines = (order => Line.where(.order == order))
+}
+@role(server) function job(cursor) {
+  if (cursor == null) Order.where(.account.owner == "ada").paginate(2).after
+  else Set.paginate(cursor).data.map(o => { STEPS })
+}
+role user { membership User
+  privileges job { call } }
+"""
+ADD = "o.account.update({ balance: o.account.balance + 10 })"
+# The steps for each of two orders of one account, their results, and the balance afterwards.
+STEPS = [
+    (f"{ADD}.balance", [10, 20], 20),
+    ("o.account.update({ balance: o.credit + 10 }); o.credit", [10, 20], 20),
+    (f"Account(1).update({{ seen: true }}); {ADD}; Account(1).balance", [10, 20], 20),
+    ("o.update({ paid: true }).paid", [True, True], 0),
+    ("o.update({ paid: true }); (o { paid }).paid", [True, True], 0),
+    ("o.delete(); o.exists()", [False, False], 0),
+    ("let all = o.lines; Line.create({ order: o }); [all.count(), o.lines.count()]", [[1, 1]] * 2, 0),
+]  # fmt: skip
+
+
+def shop_with(steps, caller):
+    """Return a store, the secret of the caller, and the cursor for the last two of four orders."""
+    store = store_with(SHOP.replace("STEPS", steps))
+    store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
+    store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
+    secret = store.data(f"{caller}.secret")
+    cursor = store.data("job(null)", secret)
+    store.data("User.create({})")
+    return store, secret, cursor
+
+
+TOKEN = "Token.create({ document: User.create({}) })"
+
+
+@pytest.mark.parametrize("caller", [TOKEN, "Key.create({ role: 'admin' })"])
+@pytest.mark.parametrize(("steps", "results", "balance"), STEPS)
+def test_job_on_a_later_page_acts_as_on_the_first(steps, results, balance, caller):
+    store, secret, cursor = shop_with(steps, caller)
+
+    assert store.data("job(c)", secret, c=cursor) == results
+    assert store.data("Account(1).balance") == balance
+
+
+@pytest.mark.parametrize("steps", [steps for steps, _, balance in STEPS if balance])
+def test_job_in_a_function_overwrites_no_other_client(steps):
+    store, secret, cursor = shop_with(steps, TOKEN)
+    store.data("Account(1).update({ balance: 500 })")
+
+    assert store.error("job(c)", secret, c=cursor) == "outdated_page"
+
+
+def test_job_in_a_function_never_shows_a_reference_that_its_filter_now_excludes():
+    store, secret, cursor = shop_with(
+        "o.update({ paid: true }); [o.account.balance, o.credit]", TOKEN
+    )
+    store.data("Account(1).update({ owner: 'bob', balance: 500 })")
+
+    assert store.data("job(c)", secret, c=cursor) == [[0, 0], [0, 0]]
+
+
+def test_earlier_write_of_the_job_does_not_hide_that_of_another_client():
+    store = store_with("collection A {}")
+    store.data("[1, 2].forEach(id => A.create({ id: id, sum: 100 }))")
+    cursor = store.data("(A.all() { id, sum }).take(9).paginate(1).after")
+    store.data("A(2).update({ sum: 500 })")
+
+    job = "Set.paginate(c).data.forEach(r => A(r.id).update({ sum: r.sum + 1 }))"
+
+    assert store.error(f"A(2).update({{ seen: true }}); {job}", c=cursor) == "outdated_page"
+
+
 def test_copy_into_another_collection_has_the_snapshot():
     store = store_with("collection A {}\ncollection Copy {}")
     store.data("[1, 2].forEach(n => A.create({ id: n, sum: 100 }))")
@@ -228,6 +307,16 @@ def test_new_empty_field_ends_no_cursor_and_no_event_source(schema):
 
     assert len(store.data("Set.paginate(c, 9).data", c=cursor)) == 1
     assert [event["type"] for event in store.feed(FeedRequest(token, 16))["events"]] == ["add"]
+
+
+def test_new_field_that_creates_a_filtered_object_ends_a_cursor():
+    store = store_with("collection T { x: Int? }")
+    store.data("[1, 2].forEach(_ => T.create({}))")
+    cursor = store.data("T.where(.to == null).paginate(1).after")
+
+    push(store, "collection T { x: Int?\n to: { zip: String? }\n migrations { add .to.zip } }")
+
+    assert store.error("Set.paginate(c)", c=cursor) == "invalid_cursor"
 
 
 def test_new_field_that_displaces_a_filtered_value_ends_a_cursor():
