@@ -148,6 +148,10 @@ class Placement:
         nodes = self._volume_nodes(member_id)
         return nodes is None or any(node.is_schedulable for node in nodes)
 
+    def has_empty_zone(self, member_id: int) -> bool:
+        """Return whether no node is in reach of the member's volume, not even a failed one."""
+        return self._volume_nodes(member_id) == []
+
     def cordoned_node(self, member_id: int) -> str:
         """Return the node of a local volume if that is cordoned, and otherwise ""."""
         pvc = self.observed.pvc(member_id)

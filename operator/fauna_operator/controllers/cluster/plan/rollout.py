@@ -125,9 +125,8 @@ def _blames_template(view: View, pod: Pod) -> bool:
         return False
     good = view.observed.inventory.templates.spec
     # An autoscaler removes an empty node, and adds none for a request that cannot fit.
-    may_not_fit = (
-        not pod.node and good is not None and good.resources != view.desired.spec.resources
-    )
+    has_new_request = good is not None and good.resources != view.desired.spec.resources
+    may_not_fit = has_new_request and not pod.node and view.placement.has_empty_zone(pod.member_id)
     return view.overdue(pod) and (may_not_fit or not view.lacks_working_node(pod)) and not joining
 
 

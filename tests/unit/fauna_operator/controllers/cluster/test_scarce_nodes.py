@@ -96,3 +96,18 @@ def test_request_that_fits_nowhere_is_rolled_back_after_the_empty_node_is_remove
     env.settle(30, operator)
 
     assert {1, 2, 3} == env.alive()
+
+
+@pytest.mark.parametrize(("storage", "zones"), [("local", "abca"), ("zonal", "abcd")])
+def test_read_replica_on_a_dead_node_does_not_roll_back_a_new_request(storage, zones):
+    env = started(zones, storage, replicas=4, updateStrategy={"memberReadyTimeout": "60s"})
+    (replica,) = env.learners
+    env.fail_node(env.node_of(replica))
+    lose_pod(env, replica)
+    env.settle()
+
+    env.edit(resources={"requests": {"cpu": "1100m"}})
+    env.settle(SETTLED_S)
+
+    assert sorted(env.voters) == sorted(env.restarts)
+    assert "RolloutStuck" != conditions(env)["Ready"][1]
