@@ -81,9 +81,12 @@ class Placement:
 
     def displaceable(self, member_id: int, others: Collection[int]) -> list[Pod]:
         """Return the pods of `others` that keep a member from a node, if it has no free one."""
-        if not others or self.nodes_for(member_id):
+        own, pvc = self.observed.pod(member_id), self.observed.pvc(member_id)
+        avoided = own.avoided_zones if own is not None else ()
+        is_reach_known = pvc is not None and pvc.affinity is not None
+        if not others or not is_reach_known or self.nodes_for(member_id, avoided):
             return []
-        for node, why in self._verdicts(member_id, ()):
+        for node, why in self._verdicts(member_id, avoided):
             pods = self._occupants(member_id, node) if why == USED and node.is_schedulable else []
             if pods and all(pod.member_id in others for pod in pods):
                 return pods

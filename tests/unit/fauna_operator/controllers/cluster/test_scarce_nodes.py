@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from fauna_operator.errors import Refused
 from support.k8s import zoned_cluster
 from support.k8s.fake_cluster import NAME, conditions
 from support.k8s.zoned_cluster import ZONE, started
@@ -111,3 +112,35 @@ def test_read_replica_on_a_dead_node_does_not_roll_back_a_new_request(storage, z
 
     assert sorted(env.voters) == sorted(env.restarts)
     assert "RolloutStuck" != conditions(env)["Ready"][1]
+
+
+def drain_voter_in(env, zone):
+    voter = env.voter_in(zone)
+    env.node_of(voter)["spec"]["unschedulable"] = True
+    lose_pod(env, voter)
+
+
+def test_read_replica_keeps_a_node_in_a_zone_that_the_voter_must_avoid():
+    env = started("abca", "network", replicas=4, scheduling={"zoneSpread": "Required"})
+
+    drain_voter_in(env, "c")
+    env.settle(SETTLED_S)
+
+    assert [] == env.restarts
+
+
+def test_read_replica_keeps_its_node_if_the_volume_of_the_voter_is_unreadable(monkeypatch):
+    env = started("abca", "zonal", replicas=4)
+    get = env.get
+
+    async def get_without_volumes(kind, *others):
+        if kind == "PersistentVolume":
+            raise Refused("forbidden", code="403")
+        return await get(kind, *others)
+
+    monkeypatch.setattr(env, "get", get_without_volumes)
+
+    drain_voter_in(env, "c")
+    env.settle(SETTLED_S)
+
+    assert [] == env.restarts
