@@ -18,7 +18,11 @@ from fauna_operator.controllers.cluster.plan.membership import surplus_learners
 from fauna_operator.controllers.cluster.plan.pods import new_pod
 from fauna_operator.controllers.cluster.plan.replacement import drained_member
 from fauna_operator.controllers.cluster.plan.root_secret import ensure_source
-from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
+from fauna_operator.controllers.cluster.plan.scheduling import (
+    is_new,
+    members_awaiting_node,
+    would_take_node,
+)
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.removals import surplus_replicas
 from fauna_operator.controllers.cluster.volumes import (
@@ -302,6 +306,9 @@ def ensure_pods(view: View) -> Outcome:
             if member_id in predecessors:
                 message = f"pod {view.desired.member(member_id)} of the deleted FaunaCluster"
                 blockers.append(Blocked(Reason.ADOPTING, f"waiting for {message} to terminate"))
+            elif would_take_node(view, member_id):
+                message = f"member {member_id} waits, because a voter needs its only node"
+                blockers.append(Blocked(Reason.UNSCHEDULABLE, message))
             elif member_id in view.observed.inventory.certificates:
                 missing.append(member_id)
     if missing and view.observed.configuration is not None:  # A pod would only get it a volume.

@@ -107,6 +107,26 @@ def reclaim_node(view: View) -> Outcome:
     return NOTHING
 
 
+def would_take_node(view: View, member_id: int) -> bool:
+    """Return whether a learner's next pod could only run on the only node for a pending voter.
+
+    The scheduler retries the voter after a backoff, so the new pod would get the node first.
+    """
+    pvc = view.observed.pvc(member_id)
+    if pvc is None or pvc.affinity is None:  # it has never had a node
+        return False
+    configuration = view.observed.configuration
+    learners = () if configuration is None or configuration.pending else configuration.learners
+    if not is_new(view, member_id) and all(each.id != member_id for each in learners):
+        return False
+    for waiting in view.observed.member_pods:
+        if waiting.unschedulable and _must_return(view, waiting):
+            nodes = view.placement.nodes_for(waiting.member_id, waiting.avoided_zones)
+            if len(nodes) == 1 and nodes == view.placement.nodes_for(member_id):
+                return True
+    return False
+
+
 def is_displaced(view: View, learner_id: int) -> bool:
     """Return whether a voter runs on the node of a pending learner's local volume."""
     pod = view.observed.pod(learner_id)

@@ -144,3 +144,26 @@ def test_read_replica_keeps_its_node_if_the_volume_of_the_voter_is_unreadable(mo
     env.settle(SETTLED_S)
 
     assert [] == env.restarts
+
+
+@pytest.mark.parametrize("storage", ["local", "zonal", "network"])
+def test_evicted_member_does_not_overtake_a_voter_in_the_backoff_queue(storage, monkeypatch):
+    env = started("abc", storage)
+    env.edit(replicas=4)
+    env.settle()
+    schedule = env._schedule
+    retry_at_s = {}
+
+    def schedule_with_backoff(pod):
+        uid = pod["metadata"]["uid"]
+        if env.seconds < retry_at_s.get(uid, 0.0):
+            return False
+        retry_at_s[uid] = env.seconds + 10.0  # the default of podMaxBackoffSeconds
+        return schedule(pod)
+
+    lose_pod(env, 2)
+    monkeypatch.setattr(env, "_schedule", schedule_with_backoff)
+    env.settle(SETTLED_S)
+
+    assert {1, 2, 3} == env.alive()
+    assert [4] == env.restarts
