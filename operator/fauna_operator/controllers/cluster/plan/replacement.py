@@ -44,12 +44,19 @@ def recreate_unbound_pvcs(view: View) -> Outcome:
 
 def remove_unwanted_learner(view: View) -> Outcome:
     """Remove a learner that is to be replaced before it has any data, or that can never start."""
+    blocked = NOTHING
     for learner in view.configuration.learners:
         if learner.id in view.replacements and is_new(view, learner.id):
             return Outcome((membership.change(view, "remove", learner.id),))
-        if is_displaced(view, learner.id):
+        if not is_displaced(view, learner.id):
+            continue
+        is_wanted = learner.id not in view.replacements and not is_new(view, learner.id)
+        if is_wanted and (blocker := membership.self_healing_blocker(view)):
+            why = f"cannot replace member {learner.id} (a voter runs on its node): {blocker}"
+            blocked = Outcome.note(Reason.REPLACE_BLOCKED, why)
+        else:
             return Outcome((membership.change(view, "remove", learner.id),)).using_node_list()
-    return NOTHING
+    return blocked
 
 
 def free_node(view: View) -> Outcome:

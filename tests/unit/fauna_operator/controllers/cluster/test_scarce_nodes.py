@@ -167,3 +167,21 @@ def test_evicted_member_does_not_overtake_a_voter_in_the_backoff_queue(storage, 
 
     assert {1, 2, 3} == env.alive()
     assert [4] == env.restarts
+
+
+def test_displaced_member_keeps_its_volume_without_self_healing():
+    env = started("abc", selfHealing={"enabled": False})
+    env.edit(replicas=4)
+    env.settle()
+
+    lose_pod(env, 2)
+    env.settle(SETTLED_S)
+
+    assert {1, 2, 3} == env.alive()
+    assert [4] == list(env.learners)
+    assert [] == env.claims(quarantined=True)
+
+    env.add_nodes("a")
+    env.edit(replaceMembers=[4])
+    env.settle(SETTLED_S)
+    assert READY == conditions(env)["Ready"]
