@@ -185,3 +185,21 @@ def test_displaced_member_keeps_its_volume_without_self_healing():
     env.edit(replaceMembers=[4])
     env.settle(SETTLED_S)
     assert READY == conditions(env)["Ready"]
+
+
+@pytest.mark.parametrize("storage", ["zonal", "network"])
+def test_new_nodes_restore_the_quorum_if_the_other_nodes_are_full(storage):
+    env = started("abc", storage)
+    used = {env.node_of(each)["metadata"]["name"] for each in env.voters}
+    env.add_nodes("abc")
+    env.full_nodes = {each["metadata"]["name"] for each in env.of_kind("Node")} - used
+    env.edit(replicas=5)
+    env.settle()
+
+    for victim in (2, 3):
+        lose_pod(env, victim)
+        env.settle(SETTLED_S)
+    env.add_nodes("abc")
+    env.settle(SETTLED_S)
+
+    assert READY == conditions(env)["Ready"]

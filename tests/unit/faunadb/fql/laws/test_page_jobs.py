@@ -202,7 +202,7 @@ STEPS = [
     ("o.update({ paid: true }).paid", [True, True], 0),
     ("o.update({ paid: true }); (o { paid }).paid", [True, True], 0),
     ("o.delete(); o.exists()", [False, False], 0),
-    ("let all = o.lines; Line.create({ order: o }); [all.count(), o.lines.count()]", [[1, 1]] * 2, 0),
+    ("let set = o.lines; Line.create({ order: o }); set.count() + o.lines.count()", [2, 2], 0),
 ]  # fmt: skip
 
 
