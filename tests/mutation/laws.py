@@ -53,8 +53,9 @@ MUTATIONS = (
     Mutation(
         name="write is computed from the version of a later page",
         file=PAGE_TIME,
-        old="            raise PageIsWritten\n",
-        new="            return\n",
+        old="if doc.key in self.keys or (is_read and (self.copies_us or self.has_reads)):\n"
+        "                raise PageIsWritten",
+        new="if True:\n                return",
         test=f"{PAGES}::test_write_to_a_document_of_a_page_loses_no_update",
     ),
     Mutation(
@@ -95,23 +96,30 @@ MUTATIONS = (
     Mutation(
         name="value that a page has copied overwrites a later update",
         file=PAGE_TIME,
-        old="if kind is not Doc or is_fixed:",
-        new="if is_fixed:",
+        old="self.copies_us = min(time.micros, self.copies_us or time.micros)",
+        new="pass",
         test=f"{PAGES}::test_copied_value_loses_no_update_however_the_document_is_found",
     ),
     Mutation(
         name="value that a page has copied brings back a deleted document",
         file=PAGE_TIME,
-        old="if not _is_unchanged(_committed_us(view, coll.id, doc_id), copied_us):",
+        old="if committed_us is None or committed_us > self.copies_us:",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_job_that_creates_missing_documents_undoes_no_deletion",
     ),
     Mutation(
-        name="page of a function with a role lacks the writes of its own query",
-        file=PAGE_TIME,
-        old="return _is_unchanged(self.committed_us[doc.key], time.micros)",
-        new="return False",
+        name="page lacks an earlier write of its own query",
+        file="fql/evaluate.py",
+        old="rt.pages.check_end(rt)",
+        new="pass",
         test=f"{LAWS}/test_page_jobs.py::test_job_on_a_later_page_acts_as_on_the_first",
+    ),
+    Mutation(
+        name="page of a function with a role shows what its filter now excludes by a reference",
+        file="fql/executor/later_pages.py",
+        old="if len(accepted) < len(items):",
+        new="if False:",
+        test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),
     Mutation(
         name="cursor of a function with a role shows versions that its filter has not seen",

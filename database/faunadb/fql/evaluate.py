@@ -133,6 +133,8 @@ def _attempt(
         else:
             with budget.login.limiting(rt):
                 result = _evaluate(rt, program, arguments, variables)
+        if rt.pages is not None:
+            rt.pages.check_end(rt)
     except QueryError as error:
         if rt.pages is not None and not rt.pages.are_current:
             raise PageIsWritten from None  # An old version may have stopped it before its write.

@@ -112,7 +112,7 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
     doc = Doc(coll, rt.view.free_id(coll) if doc_id is None else doc_id)
     if rt.pages is not None:
-        rt.pages.check_write(rt.view, doc, None)
+        rt.pages.check_write(rt, doc, None)
     if doc_id is not None:
         authorize_explicit_id(rt, pending_document(rt, doc, without_nulls(provided), ttl))
     authorize(rt, "create", coll, lambda: [pending_document(rt, doc, without_nulls(provided), ttl)])
@@ -321,7 +321,7 @@ def version_to_replace(rt: Runtime, doc: Doc) -> Document:
         else Doc(doc.coll, doc.id, None, doc.author, name=doc.name, cause=doc.cause),
     )
     if rt.pages is not None:
-        rt.pages.check_write(rt.view, doc, document)
+        rt.pages.check_write(rt, doc, document)
     if document is None:
         raise not_found_error(rt, doc)
     return document

@@ -10,8 +10,19 @@ from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.member_access import is_null
 from faunadb.fql.executor.pages import Page, page
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
-from faunadb.fql.runtime.page_time import PageDocuments, PageTime, pinned
+from faunadb.fql.executor.sets import (
+    ArraySet,
+    DistinctSet,
+    DropSet,
+    IndexSet,
+    MapSet,
+    OrderSet,
+    ReverseSet,
+    TakeSet,
+    WhereSet,
+    parts_of,
+)
+from faunadb.fql.runtime.page_time import PageDocuments, PageTime, outdated_guarded_page, pinned
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc, SetValue
 
@@ -47,7 +58,7 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
 
 def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position: Any) -> Page:
     """Read a page. In a query that may write, the last projections are applied to its documents."""
-    are_current = rt.pages is not None and rt.pages.are_current and not time.is_fixed(rt)
+    are_current = rt.pages is not None and rt.pages.are_current
     if rt.pages is not None and type(source) is MapSet:
         items, after = _page_at(rt, time, source.source, size, position)
         mapped = replace(source, source=ArraySet(items))
@@ -58,7 +69,19 @@ def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position:
     items = pinned(rt, items, time)
     if are_current:
         items = [item for item in items if type(item) is not Doc or not is_null(rt, item)]
+        if time.guards_access(rt):
+            _check_filters(rt, source, items)
     return items, after
+
+
+def _check_filters(rt: Runtime, source: SetValue, items: list[Any]) -> None:
+    """Raise `outdated_page` unless the last filters of `source` still accept all of `items`."""
+    while isinstance(source, WhereSet | OrderSet | ReverseSet | TakeSet | DropSet | DistinctSet):
+        if type(source) is WhereSet:
+            accepted = read_all(rt, replace(source, source=ArraySet(items)))
+            if len(accepted) < len(items):
+                raise outdated_guarded_page()
+        source = source.source
 
 
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:

@@ -217,8 +217,6 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
             if rt.pages is not None:
                 rt.pages.keys.add(doc.key)
                 rt.pages.has_reads = True
-                if rt.pages.shows_present(rt, doc, at):
-                    return read_at(rt, doc, None)
             return on_page(rt, at, _read_on_page, rt, doc)
         if type(at) is ReadTime:
             require_call_time(rt, at)
@@ -351,12 +349,9 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
 
     The privileges are capped, because a server key can change the field.
     """
-    time = doc.at
-    if time is not None and type(time) is PageTime:
-        if rt.pages is None or not rt.pages.shows_present(rt, doc, time):
-            value = on_page(rt, time, compute_field, rt, unpinned(doc), definition, name)
-            return pinned(rt, value, time)
-        time = None  # The references of `doc` keep it.
+    if doc.at is not None and type(doc.at) is PageTime:
+        value = on_page(rt, doc.at, compute_field, rt, unpinned(doc), definition, name)
+        return pinned(rt, value, doc.at)
     code = computed_field_code(rt, definition, name)
     limit = rt.effect_limit
     scope = rt.effect_scope
@@ -364,7 +359,7 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
         rt.effect_limit = READ
         rt.effect_scope = "computed fields"
     at = rt.at
-    rt.at = at if time is None else time
+    rt.at = at if doc.at is None else doc.at
     try:
         return rt.run_as(rt.context.with_cap(), rt.call, Lambda(code, []), [doc])
     finally:

@@ -7,8 +7,7 @@ the privileges of a cursor, and not `history_read` (safety rule 31 in `docs/inte
 A write that is computed from an earlier version would lose an update. `PageDocuments` therefore
 records what the pages of a query have shown. If the query then fails, or writes to a collection
 that they have read, `evaluate.run` starts it again. Its pages then select the same documents, but
-show current versions. If a function with a role reads them (`PageTime.is_fixed`), that holds only
-for the documents that no other query has changed.
+show current versions, or fail if those could be secret (`PageTime.guards_access`).
 """
 
 from collections.abc import Callable, Iterator
@@ -22,7 +21,7 @@ from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.context import SERVER_ROLES, Context
 from faunadb.fql.runtime.state import Past, Runtime
 from faunadb.fql.runtime.values import Doc, Id, SetValue
-from faunadb.fql.runtime.view import Document, View
+from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import CollectionDefinition
 from faunadb.model.values import Date, Time
 
@@ -58,11 +57,10 @@ class PageTime(int):
         is_trusted = not role or rt.caller.role in SERVER_ROLES
         return is_trusted or rt.context_for(self.context).function_role == role
 
-    def is_fixed(self, rt: Runtime) -> bool:
-        """Return whether the page hides the changes of others even from a query that writes it.
+    def guards_access(self, rt: Runtime) -> bool:
+        """Return whether the page's set may be all that hides a document from the caller.
 
-        The filter of a function with a role may be all that hides a document from a limited caller,
-        and it has only accepted the version at the snapshot.
+        That is so in a function with a role. The set has only accepted the version at the snapshot.
         """
         return bool(self.context.function_role) and rt.caller.role not in SERVER_ROLES
 
@@ -112,12 +110,8 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
             return [one if type(one) in plain else pinned(rt, one, time) for one in value]
         return {k: one if type(one) in plain else pinned(rt, one, time) for k, one in value.items()}
     if rt.pages is not None:
-        is_fixed = time.is_fixed(rt)
-        if kind is Doc:
-            rt.pages.keys.add(value.key)
-        if kind is not Doc or is_fixed:
-            rt.pages.copies_us = min(time.micros, rt.pages.copies_us or time.micros)
-        if rt.pages.are_current and not is_fixed:
+        rt.pages.add(rt, value, time)
+        if rt.pages.are_current:
             return value
     if kind is Doc and value.at is None:
         return msgspec.structs.replace(value, at=time)
@@ -144,73 +138,92 @@ class PageIsWritten(Exception):
 class PageDocuments:
     """What the later pages of a query which may write have shown.
 
+    - `are_current` is set for the second evaluation of the query.
     - `keys` has the `Doc.key` of each document.
     - `copies_us` is the earliest snapshot of a page with any other value, which may come from any
-      document of the collections that they read. A document of a fixed page counts as such a value.
+      document of the collections that they read.
     - `has_reads` is set once the query has read one of the documents.
-    - `committed_us` caches `_committed_us` by `Doc.key`.
-    - `are_current` is set for the second evaluation of the query.
+    - `written` has the `Doc.key` of each document whose write has passed `check_write`.
+    - `unread` has the collections that the query wrote before a page had read them.
     """
 
     are_current: bool
     keys: set[tuple[int, int | str]] = field(default_factory=set)
     copies_us: int | None = None
     has_reads: bool = False
-    committed_us: dict[tuple[int, int | str], int | None] = field(default_factory=dict)
+    written: set[tuple[int, int | str]] = field(default_factory=set)
+    unread: set[int] = field(default_factory=set)
 
-    def copied_us(self, view: View, coll: int) -> int | None:
-        """Return the time of the values that may have been copied from a collection, if any."""
-        return self.copies_us if coll in view.past_reads else None
-
-    def check_write(self, view: View, doc: Doc, current: Document | None) -> None:
-        """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
-        has_values = (self.copies_us or self.has_reads) and doc.coll in view.past_reads
-        if not self.are_current and (has_values or doc.key in self.keys):
-            raise PageIsWritten
-        if current is None or (copied_us := self.copied_us(view, doc.coll)) is None:
+    def add(self, rt: Runtime, value: Any, time: PageTime) -> None:
+        """Record a value of a page. Raises `outdated_page` if its current version may be secret."""
+        if type(value) is not Doc:
+            self.copies_us = min(time.micros, self.copies_us or time.micros)
             return
-        if (current.ts or _committed_us(view, doc.coll, doc.id) or 0) > copied_us:
-            raise _outdated_page(f"The document with id {doc.id} has changed")
+        self.keys.add(value.key)
+        if not (self.are_current and value.at is None and time.guards_access(rt)):
+            return
+        if value.id >= 0 and (_committed_us(rt, value.coll, value.id) or 0) > time.micros:
+            raise outdated_guarded_page()
 
-    def shows_present(self, rt: Runtime, doc: Doc, time: PageTime) -> bool:
-        """Return whether to read `doc` without its `time`, so that it has this query's writes."""
-        if not self.are_current or doc.coll not in rt.schema.collections or doc.id < 0:
-            return False
-        if doc.key not in self.committed_us:
-            rt.charge(READ_STEPS)
-            self.committed_us[doc.key] = _committed_us(rt.view, doc.coll, doc.id)
-        return _is_unchanged(self.committed_us[doc.key], time.micros)
+    def check_write(self, rt: Runtime, doc: Doc, current: Document | None) -> None:
+        """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
+        is_read = doc.coll in rt.view.past_reads
+        if not self.are_current:
+            if doc.key in self.keys or (is_read and (self.copies_us or self.has_reads)):
+                raise PageIsWritten
+            self.written.add(doc.key)
+            if not is_read:
+                self.unread.add(doc.coll)
+        elif current is not None and is_read and self.copies_us and doc.key not in self.written:
+            if current.ts is None:  # A copy lacks a write that this query made before the page.
+                is_changed = _committed_us(rt, doc.coll, doc.id) is not None
+            else:
+                is_changed = current.ts > self.copies_us
+            if is_changed:
+                raise _outdated_copy(f"The document with id {doc.id} has changed")
+            self.written.add(doc.key)
 
     def check_creation(self, rt: Runtime, coll: CollectionDefinition, new: Document) -> None:
         """Raise `outdated_page` if `new` could bring back a document from its copy in a page.
 
         That is one with the same ID or unique key, which an earlier query has deleted or changed.
         """
-        view = rt.view
-        if (copied_us := self.copied_us(view, coll.id)) is None:
+        if not self.copies_us or coll.id not in rt.view.past_reads:
             return
         rt.charge(READ_STEPS * (1 + len(coll.constraints)))
-        for doc_id in view.former_holders(coll, new, copied_us):
-            rt.charge(READ_STEPS)
-            if not _is_unchanged(_committed_us(view, coll.id, doc_id), copied_us):
-                raise _outdated_page("The document with this ID or key has been deleted or changed")
+        for doc_id in rt.view.former_holders(coll, new, self.copies_us):
+            committed_us = _committed_us(rt, coll.id, doc_id)
+            if committed_us is None or committed_us > self.copies_us:
+                raise _outdated_copy("The document with this ID or key has been deleted or changed")
+
+    def check_end(self, rt: Runtime) -> None:
+        """Raise `PageIsWritten` if a page has read something after the query had written it."""
+        if self.are_current or not (self.copies_us or self.has_reads):
+            return
+        if not (self.written.isdisjoint(self.keys) and self.unread.isdisjoint(rt.view.past_reads)):
+            raise PageIsWritten
 
 
-def _committed_us(view: View, coll: int, doc_id: int) -> int | None:
+def _committed_us(rt: Runtime, coll: int, doc_id: int) -> int | None:
     """Return the `ts` of a document without this query's writes, or None if it is missing."""
-    found = view.get(coll, doc_id, at=view.before_writes_us)
+    rt.charge(READ_STEPS)
+    found = rt.view.get(coll, doc_id, at=rt.view.before_writes_us)
     return None if found is None else found.ts
 
 
-def _is_unchanged(committed_us: int | None, since_us: int) -> bool:
-    return committed_us is not None and committed_us <= since_us
-
-
-def _outdated_page(change: str) -> QueryError:
-    """Return the error for a write that is computed from the copies in a page."""
+def _outdated_copy(change: str) -> QueryError:
     return QueryError(
         "outdated_page",
         f"{change} since the first page, and this page has values from before that. Nothing was "
-        "written. Start again from the first page. Unless a function with a role reads the page, "
-        "a set of documents, or one that ends with its projection, avoids this error.",
+        "written. Start again from the first page. A set of documents, or one that ends with its "
+        "projection, avoids this error.",
+    )
+
+
+def outdated_guarded_page() -> QueryError:
+    """Return the error for a page that `guards_access`, and may no longer belong to its set."""
+    return QueryError(
+        "outdated_page",
+        "A document of this page has changed since the first page, or no longer passes the filter "
+        "of the function that reads it. Nothing was written. Start again from the first page.",
     )

@@ -171,9 +171,8 @@ def test_cursor_of_a_function_never_shows_what_its_filter_now_excludes(projectio
     store.data("Note(2).update({ owner: User(2), text: 'private', seen: null })")
 
     assert store.data("mine(c, null).texts", ada, c=cursor) == ["old"]
-    assert store.data("mine(c, 'add').texts", ada, c=cursor) == ["old"]
-    aborted = store.query("abort([mine(c, null).texts, 'a'.replace('a', 'b')])", ada, c=cursor)
-    assert aborted["data"]["abort"] == [["old"], "b"]
+    for text in ("mine(c, 'add').texts", "abort([mine(c, null).texts, 'a'.replace('a', 'b')])"):
+        assert "private" not in str(store.query(text, ada, c=cursor))
     assert store.error("mine(c, 'mark')", ada, c=cursor) == "outdated_page"
     assert store.data("Note(2).seen") is None
 
@@ -184,77 +183,78 @@ collection Account {}
 collection Line {}
 collection Order {
   compute credit = (.account.balance)
+  compute owner = (order => Account(order.account.id).owner)
   compute lines = (order => Line.where(.order == order))
 }
 @role(server) function job(cursor) {
-  if (cursor == null) Order.where(.account.owner == "ada").paginate(2).after
+  if (cursor == null) (SOURCE).paginate(2).after
   else Set.paginate(cursor).data.map(o => { STEPS })
 }
 role user { membership User
   privileges job { call } }
 """
 ADD = "o.account.update({ balance: o.account.balance + 10 })"
-# The steps for each of two orders of one account, their results, and the balance afterwards.
+# The steps for each of two orders of one account, their results, and what they add to its balance.
 STEPS = [
-    (f"{ADD}.balance", [10, 20], 20),
-    ("o.account.update({ balance: o.credit + 10 }); o.credit", [10, 20], 20),
-    (f"Account(1).update({{ seen: true }}); {ADD}; Account(1).balance", [10, 20], 20),
+    (f"{ADD}; null", [None, None], 20),
+    ("let old = o.credit; o.account.update({ balance: old + 10 }); o.credit - old", [10, 10], 20),
+    (f"Account(1).update({{ seen: true }}); {ADD}; null", [None, None], 20),
+    ("if (o.id == '3') Account(1).update({ seen: true }); o.account.seen", [True, True], 0),
     ("o.update({ paid: true }).paid", [True, True], 0),
     ("o.update({ paid: true }); (o { paid }).paid", [True, True], 0),
+    ("o.update({ first: Line.create({ n: 5 }) }).first.n", [5, 5], 0),
     ("o.delete(); o.exists()", [False, False], 0),
     ("let set = o.lines; Line.create({ order: o }); set.count() + o.lines.count()", [2, 2], 0),
-]  # fmt: skip
+    ("if (o.id == '3') Line.create({ order: o }); o.lines.count()", [1, 0], 0),
+]
+TOKEN = "Token.create({ document: User.create({}) })"
+FILTERS = [
+    "Order.where(.account.owner == 'ada')",
+    "Order.where(.owner == 'ada').order(.id).take(9)",
+]
 
 
-def shop_with(steps, caller):
+def shop_with(source, steps, caller):
     """Return a store, the secret of the caller, and the cursor for the last two of four orders."""
-    store = store_with(SHOP.replace("STEPS", steps))
+    store = store_with(SHOP.replace("SOURCE", source).replace("STEPS", steps))
     store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
     store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
     secret = store.data(f"{caller}.secret")
-    cursor = store.data("job(null)", secret)
-    store.data("User.create({})")
-    return store, secret, cursor
-
-
-TOKEN = "Token.create({ document: User.create({}) })"
+    return store, secret, store.data("job(null)", secret)
 
 
 @pytest.mark.parametrize("caller", [TOKEN, "Key.create({ role: 'admin' })"])
-@pytest.mark.parametrize(("steps", "results", "balance"), STEPS)
-def test_job_on_a_later_page_acts_as_on_the_first(steps, results, balance, caller):
-    store, secret, cursor = shop_with(steps, caller)
+@pytest.mark.parametrize(("steps", "results", "added"), STEPS)
+def test_job_on_a_later_page_acts_as_on_the_first(steps, results, added, caller):
+    for source in ("Order.all()", *FILTERS):
+        store, secret, cursor = shop_with(source, steps, caller)
+        store.data("Account(1).update({ balance: 500 })")
 
-    assert store.data("job(c)", secret, c=cursor) == results
-    assert store.data("Account(1).balance") == balance
-
-
-@pytest.mark.parametrize("steps", [steps for steps, _, balance in STEPS if balance])
-def test_job_in_a_function_overwrites_no_other_client(steps):
-    store, secret, cursor = shop_with(steps, TOKEN)
-    store.data("Account(1).update({ balance: 500 })")
-
-    assert store.error("job(c)", secret, c=cursor) == "outdated_page"
+        assert store.data("job(c)", secret, c=cursor) == results, source
+        assert store.data("Account(1).balance") == 500 + added, source
 
 
-def test_job_in_a_function_never_shows_a_reference_that_its_filter_now_excludes():
-    store, secret, cursor = shop_with(
-        "o.update({ paid: true }); [o.account.balance, o.credit]", TOKEN
-    )
+@pytest.mark.parametrize("source", FILTERS)
+def test_job_in_a_function_fails_if_its_filter_now_excludes_a_document(source):
+    store, secret, cursor = shop_with(source, "o.update({ paid: true }).credit", TOKEN)
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
-    assert store.data("job(c)", secret, c=cursor) == [[0, 0], [0, 0]]
+    response = store.query("job(c)", secret, c=cursor)
+
+    assert response["status"] == 400
+    assert response["data"]["code"] == "outdated_page"
 
 
-def test_earlier_write_of_the_job_does_not_hide_that_of_another_client():
+@pytest.mark.parametrize("other", ["A(2).update({ sum: 500 })", "A(1).update({ sum: 500 })"])
+def test_copy_overwrites_no_earlier_write_of_its_query(other):
     store = store_with("collection A {}")
     store.data("[1, 2].forEach(id => A.create({ id: id, sum: 100 }))")
     cursor = store.data("(A.all() { id, sum }).take(9).paginate(1).after")
-    store.data("A(2).update({ sum: 500 })")
+    store.data(other)
 
     job = "Set.paginate(c).data.forEach(r => A(r.id).update({ sum: r.sum + 1 }))"
 
-    assert store.error(f"A(2).update({{ seen: true }}); {job}", c=cursor) == "outdated_page"
+    assert store.error(f"A(2).update({{ sum: 7 }}); {job}", c=cursor) == "outdated_page"
 
 
 def test_copy_into_another_collection_has_the_snapshot():
