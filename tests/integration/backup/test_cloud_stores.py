@@ -76,6 +76,8 @@ def test_missing_bucket_and_wrong_key_are_summarized(server: Emulator, tmp_path:
         (tmp_path / "account-key").write_bytes(base64.b64encode(b"wrong"))
         stores.append(open_store(server.url, tmp_path))
 
+    # The emulator answers a wrong key with the code that Azure uses for its firewall.
+    hint = "check (the |that the storage account's firewall )"
     for objects in stores:
-        with pytest.raises(StoreFailed, match=r"^[^<\n]*HTTP 40[34][^<\n]*; check the [^<\n]*$"):
+        with pytest.raises(StoreFailed, match=rf"^[^<\n]*HTTP 40[34][^<\n]*; {hint}[^<\n]*$"):
             objects.put("x", b"1")

@@ -372,7 +372,8 @@ def test_readme_transaction_prints_the_result_that_it_shows(tmp_path: Path) -> N
     """`make demo` uses this checkout's installation as it is, because a page has no network."""
     for name in ("Makefile", ".venv"):
         (tmp_path / name).symlink_to(ROOT / name)
-    page = (ROOT / "README.md").read_text().replace("make demo", "make demo --assume-old=dev")
+    section = (ROOT / "README.md").read_text().split("## Try the database\n")[1]
+    page = section.partition("\n## ")[0].replace("make demo", "make demo --assume-old=dev")
     [shown] = re.findall(r"```json\n(.*?)```", page, re.DOTALL)
 
     assert [json.loads(shown)] == printed_values(run_steps(page, tmp_path))
