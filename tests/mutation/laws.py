@@ -117,7 +117,7 @@ MUTATIONS = (
     Mutation(
         name="page of a function with a role shows what its filter now excludes by a reference",
         file="fql/executor/later_pages.py",
-        old="if len(accepted) < len(items):",
+        old="if items and time.guards_access(rt):",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),

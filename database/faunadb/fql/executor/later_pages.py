@@ -10,18 +10,8 @@ from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.member_access import is_null
 from faunadb.fql.executor.pages import Page, page
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.executor.sets import (
-    ArraySet,
-    DistinctSet,
-    DropSet,
-    IndexSet,
-    MapSet,
-    OrderSet,
-    ReverseSet,
-    TakeSet,
-    WhereSet,
-    parts_of,
-)
+from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
+from faunadb.fql.runtime.comparison import hash_key
 from faunadb.fql.runtime.page_time import PageDocuments, PageTime, outdated_guarded_page, pinned
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc, SetValue
@@ -69,19 +59,23 @@ def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position:
     items = pinned(rt, items, time)
     if are_current:
         items = [item for item in items if type(item) is not Doc or not is_null(rt, item)]
-        if time.guards_access(rt):
-            _check_filters(rt, source, items)
+        if items and time.guards_access(rt):
+            present = PageTime(rt.view.before_writes_us, time.context, time.past)
+            present.run(rt, _check_members, rt, source, position, items)
     return items, after
 
 
-def _check_filters(rt: Runtime, source: SetValue, items: list[Any]) -> None:
-    """Raise `outdated_page` unless the last filters of `source` still accept all of `items`."""
-    while isinstance(source, WhereSet | OrderSet | ReverseSet | TakeSet | DropSet | DistinctSet):
-        if type(source) is WhereSet:
-            accepted = read_all(rt, replace(source, source=ArraySet(items)))
-            if len(accepted) < len(items):
-                raise outdated_guarded_page()
-        source = source.source
+def _check_members(rt: Runtime, source: SetValue, position: Any, items: list[Any]) -> None:
+    """Raise `outdated_page` unless `source` still has all `items`, which followed `position`."""
+    missing = {hash_key(rt, item) for item in items}
+    # The position in a sorted set is an offset, which the loss of earlier elements makes too large.
+    found = (item for after in (position, None) for item, _ in source.elements(rt, after))
+    for item in found:
+        rt.charge(1)
+        missing.discard(hash_key(rt, item))
+        if not missing:
+            return
+    raise outdated_guarded_page()
 
 
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:

@@ -224,6 +224,6 @@ def outdated_guarded_page() -> QueryError:
     """Return the error for a page that `guards_access`, and may no longer belong to its set."""
     return QueryError(
         "outdated_page",
-        "A document of this page has changed since the first page, or no longer passes the filter "
-        "of the function that reads it. Nothing was written. Start again from the first page.",
+        "An element of this page has changed since the first page, or has left the set, which a "
+        "function with a role reads. Nothing was written. Start again from the first page.",
     )

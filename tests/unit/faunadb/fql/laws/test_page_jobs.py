@@ -179,14 +179,17 @@ def test_cursor_of_a_function_never_shows_what_its_filter_now_excludes(projectio
 
 SHOP = """
 collection User {}
-collection Account {}
+collection Account { index byOwner { terms [.owner] } }
 collection Line {}
 collection Order {
   compute credit = (.account.balance)
   compute owner = (order => Account(order.account.id).owner)
   compute lines = (order => Line.where(.order == order))
 }
-@role(server) function job(cursor) {
+role clerk { privileges Order { read\n write\n delete }
+  privileges Account { read\n write }
+  privileges Line { read\n create } }
+@role(ROLE) function job(cursor) {
   if (cursor == null) (SOURCE).paginate(2).after
   else Set.paginate(cursor).data.map(o => { STEPS })
 }
@@ -208,15 +211,20 @@ STEPS = [
     ("if (o.id == '3') Line.create({ order: o }); o.lines.count()", [1, 0], 0),
 ]
 TOKEN = "Token.create({ document: User.create({}) })"
+OWN = "Order.where(.account.owner == 'ada')"
 FILTERS = [
-    "Order.where(.account.owner == 'ada')",
+    OWN,
     "Order.where(.owner == 'ada').order(.id).take(9)",
+    "Account.byOwner('ada').flatMap(a => Order.where(.account == a))",
+    "Account.where(.owner == 'ada').flatMap(a => Order.where(.account == a)).order(.id)",
+    f"{OWN}.concat(Order.where(.id == 9))",
+    f"{OWN}.map(o => Order(o.id)).order(.id)",
 ]
 
 
-def shop_with(source, steps, caller):
+def shop_with(source, steps, caller, role="server"):
     """Return a store, the secret of the caller, and the cursor for the last two of four orders."""
-    store = store_with(SHOP.replace("SOURCE", source).replace("STEPS", steps))
+    store = store_with(SHOP.replace("SOURCE", source).replace("STEPS", steps).replace("ROLE", role))
     store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
     store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
     secret = store.data(f"{caller}.secret")
@@ -234,15 +242,27 @@ def test_job_on_a_later_page_acts_as_on_the_first(steps, results, added, caller)
         assert store.data("Account(1).balance") == 500 + added, source
 
 
+@pytest.mark.parametrize("role", ["server", "clerk"])
 @pytest.mark.parametrize("source", FILTERS)
-def test_job_in_a_function_fails_if_its_filter_now_excludes_a_document(source):
-    store, secret, cursor = shop_with(source, "o.update({ paid: true }).credit", TOKEN)
+def test_job_in_a_function_fails_if_its_filter_now_excludes_a_document(source, role):
+    store, secret, cursor = shop_with(source, "o.update({ paid: true }).credit", TOKEN, role)
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
     response = store.query("job(c)", secret, c=cursor)
 
     assert response["status"] == 400
     assert response["data"]["code"] == "outdated_page"
+
+
+@pytest.mark.parametrize("role", ["server", "clerk"])
+@pytest.mark.parametrize("source", FILTERS)
+def test_job_in_a_function_can_empty_its_set(source, role):
+    store, secret, cursor = shop_with(source, "o.delete(); Set.paginate(cursor); null", TOKEN, role)
+    store.data("[1, 2].forEach(id => Order(id).delete())")
+
+    store.data("job(c)", secret, c=cursor)
+
+    assert store.data("Order.all().count()") == 0
 
 
 @pytest.mark.parametrize("other", ["A(2).update({ sum: 500 })", "A(1).update({ sum: 500 })"])
