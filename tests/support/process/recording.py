@@ -15,7 +15,6 @@ a journal, in order up to some point.
 Note: inode numbers are reused after a file is deleted, so every creation makes a new node.
 """
 
-import itertools
 import struct
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
@@ -279,7 +278,7 @@ class DiskModel:
     def __init__(self, root: Path) -> None:
         self._nodes: dict[int, Node] = {}
         self.root = self._load(root)
-        self._numbers = itertools.count(1)
+        self._last_number = 0  # An `itertools.count` could not be copied.
         self._syncs: dict[int, tuple[Node, int]] = {}
         self.counts: dict[str, int] = {}
 
@@ -339,7 +338,8 @@ class DiskModel:
         return node
 
     def _next_number(self) -> int:
-        return next(self._numbers)
+        self._last_number += 1
+        return self._last_number
 
     def _resolve(self, path: str) -> tuple[DirectoryNode, str]:
         folder: Node = self.root
