@@ -16,6 +16,7 @@ FREED_ITEMS_MAX = 10_000  # Freeing this many pairs takes about a millisecond.
 def free_later(run_queue: RunQueue, items: Collection[object]) -> None:
     """Keep a collection that its owner is about to drop, and free it in steps if it is large."""
     if len(items) > FREED_ITEMS_MAX:
+        run_queue.freeing_count += 1
         run_queue.defer(partial(_take_over, run_queue, iter(items), []))
 
 
@@ -27,3 +28,8 @@ def _take_over(run_queue: RunQueue, rest: Iterator[object], parts: list[list[obj
     else:
         while parts:
             run_queue.defer(parts.pop().clear)
+        run_queue.defer(partial(_finish, run_queue))
+
+
+def _finish(run_queue: RunQueue) -> None:
+    run_queue.freeing_count -= 1

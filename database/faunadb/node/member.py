@@ -47,7 +47,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
 from faunadb.node.state.password_offload import PasswordOffload
 from faunadb.node.state.reads import LocalReads
-from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
+from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
 from faunadb.ports import Clock, Identity, Log, Random, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, MemberId, SnapshotMeta
@@ -352,7 +352,13 @@ class Member(EffectHandler):
         """Pause or resume the delivery of committed entries, to match the speed of the store."""
         # Deferred entries are few and do not drain, so no request should wait for their memory.
         unstored = self.state.unstored
-        self.memory.count_unstored(unstored.held_bytes if unstored.is_due else 0)
+        held_bytes = unstored.held_bytes if unstored.is_due else 0
+        if held_bytes < WRITE_BYTES_MAX <= self.memory.unstored_bytes:
+            # The objects of two such writes do not fit, so the next one waits until they are gone.
+            self.leadership.prune_tip()
+            if self.state.run_queue.freeing_count:
+                held_bytes = self.memory.unstored_bytes
+        self.memory.count_unstored(held_bytes)
         if unstored.is_backlogged != self._is_apply_paused:
             self._is_apply_paused = not self._is_apply_paused
             self.effects.step(ApplyPaused(self._is_apply_paused))

@@ -54,6 +54,7 @@ class RunQueue:
         self.costs = Costs()
         self.evaluations = Evaluations(clock, self.costs)
         self._places = self.evaluations.places
+        self.freeing_count = 0  # the collections that `freeing.py` still holds
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
 

@@ -371,6 +371,9 @@ class Leader:
         """Release the tip's store reader."""
         self._tip.end_view()
 
+    def prune_tip(self) -> None:
+        self._tip.prune()
+
     def propose(self, command: Command) -> None:
         """Add a command to the current batch and to the tip."""
         self._tip.append(self.proposals.append(command), command)

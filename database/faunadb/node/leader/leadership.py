@@ -293,6 +293,11 @@ class Leadership(LeaderRole, Proposer):
         if self.leader is not None:
             self.leader.end_view()
 
+    def prune_tip(self) -> None:
+        """Let a leader begin to free the writes that have been stored."""
+        if self.leader is not None:
+            self.leader.prune_tip()
+
     # ------------------------------------------------------------ `effects.Proposer`
 
     def take_payloads(self) -> list[bytes]:

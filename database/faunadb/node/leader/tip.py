@@ -403,6 +403,11 @@ class LeaderTip:
             self._open_view.close()
             self._open_view = None
 
+    def prune(self) -> None:
+        """Begin to free the stored writes now, instead of at the next read."""
+        self.end_view()
+        self._view()
+
     def close(self) -> None:
         """Discard everything derived from uncommitted entries, after leadership is lost.
 

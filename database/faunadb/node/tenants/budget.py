@@ -60,7 +60,7 @@ class MemoryBudget:
         self.refusals = Counter(dict.fromkeys(Refusal, 0))
         self.connections_count: Callable[[], int] = int  # They displace the column cache.
         self._queues: list[Callable[[], int]] = []
-        self._unstored_bytes = 0
+        self.unstored_bytes = 0
 
     @property
     def client_bytes(self) -> int:
@@ -96,9 +96,9 @@ class MemoryBudget:
 
     def count_unstored(self, size_bytes: int) -> None:
         """Record the current memory of the applied entries that have not reached the store."""
-        if size_bytes != self._unstored_bytes:
-            self.backlog.take((), size_bytes - self._unstored_bytes)
-            self._unstored_bytes = size_bytes
+        if size_bytes != self.unstored_bytes:
+            self.backlog.take((), size_bytes - self.unstored_bytes)
+            self.unstored_bytes = size_bytes
 
     def refuse(self, refusal: Refusal) -> TooManyPending:
         """Count a request, result or write that does not fit, and return its error."""

@@ -199,6 +199,31 @@ def test_write_counts_the_objects_of_its_keys_on_every_member_until_it_is_stored
     assert [0] * 3 == [host.member.memory.backlog.used for host in cluster.hosts]
 
 
+def test_oversized_write_counts_until_its_objects_are_freed(monkeypatch):
+    monkeypatch.setattr("faunadb.node.member.WRITE_BYTES_MAX", 500_000)
+    monkeypatch.setattr("faunadb.node.freeing.FREED_ITEMS_MAX", 1000)
+    cluster = Cluster(1)
+    leader = cluster.elect()
+    leader.data("Collection.create({name: 'A', indexes: {text: {text: [{field: 't'}]}}}).name")
+    memory, tip = leader.member.memory, leader.member.leadership.leader._tip
+    count_unstored, left_at_release = memory.count_unstored, []
+
+    def count(size_bytes):
+        if size_bytes < 500_000 <= memory.unstored_bytes:
+            left_at_release.append((len(tip._overlay), leader.state.run_queue.freeing_count))
+        count_unstored(size_bytes)
+
+    monkeypatch.setattr(memory, "count_unstored", count)
+    words = " ".join(f"w{n}" for n in range(4000))
+    outcomes = leader.submit(query(f"A.create({{t: '{words}'}}).id"))
+    cluster.pump()
+    leader.workers.evaluate()()
+    cluster.tick(20)
+
+    assert [200] == statuses(outcomes)
+    assert [(0, 0)] == left_at_release
+
+
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_conflict", [False, True])
 def test_large_write_is_freed_without_the_garbage_collector(*, has_conflict: bool) -> None:
