@@ -25,6 +25,7 @@ _WORKING_DIRECTORY = -100  # AT_FDCWD
 _PR_SET_PDEATHSIG = 1
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
+_M_ARENA_MAX = -8
 _MACOS_OPEN_FILES_MAX = 10_240  # OPEN_MAX, which applies although the hard limit is infinite
 _PARENT_POLL_S = 0.2
 _UNSUPPORTED = frozenset(
@@ -203,8 +204,11 @@ def raise_open_files_limit() -> int:
 def limit_memory(bytes_max: int) -> None:
     """Limit the heap and stacks of this process, and make it the first victim of the OOM killer.
 
-    On Linux, the limit is refused only if a lower one is already in force.
+    On Linux, the limit is refused only if a lower one is already in force. Later threads share the
+    main heap, because glibc never unmaps a thread's own heap, and the limit counts what is mapped.
     """
+    if hasattr(_LIBC, "mallopt"):
+        _LIBC.mallopt(_M_ARENA_MAX, 1)
     _set_limit(resource.RLIMIT_DATA, bytes_max, bytes_max)
     with suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text("1000")

@@ -1,9 +1,9 @@
 """The conversion of a command's fatal errors to exit codes."""
 
-import asyncio
 import errno
 import traceback
 from collections.abc import Callable
+lazy import asyncio
 
 from faunadb.errors import Corrupt, Unavailable
 from faunadb.server.process.exit_codes import (

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 import msgspec
-import uvloop
+lazy import uvloop
 
 from faunadb.cli.options import (
     MICROSECONDS,

@@ -96,10 +96,10 @@ def endless_queries(attacker: Attacker) -> None:
 
 
 def large_stored_code(attacker: Attacker) -> None:
-    """Compiling 20,000 elements takes all of a worker's memory, so earlier jobs would decide."""
-    body = "() => [" + ",".join(["1+1"] * 17_000) + "].length"
+    """Compiling 17,000 elements takes all of a worker's memory, so earlier jobs would decide."""
+    body = "() => [" + ",".join(["1+1"] * 14_000) + "].length"
     ask(attacker.leader, attacker.admin, f'Function.create({{name: "f", body: "{body}"}}).name')
-    assert 17_000 == ask(attacker.leader, attacker.admin, "f()").data
+    assert 14_000 == ask(attacker.leader, attacker.admin, "f()").data
 
 
 def log_entries_without_privilege(attacker: Attacker) -> None:

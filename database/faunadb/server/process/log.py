@@ -6,7 +6,6 @@ Each event is one line on standard error, with a level, a name and fields. The f
 Invariants: an event is exactly one line of at most `LINE_BYTES_MAX`, whatever its fields contain.
 """
 
-import asyncio
 import atexit
 import json
 import re
@@ -18,6 +17,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, get_args
+lazy import asyncio
 
 from faunadb.failures import FAILURES, Boundary
 from faunadb.server.process.log_output import Kind, LogOutput, current_output

@@ -10,13 +10,13 @@ every free: by default glibc does that for each MiB of a snapshot, and the resul
 are half of the event loop's cost of sending it.
 """
 
-import asyncio
 import gc
 import mmap
 import threading
 import time
 from io import FileIO
 from typing import NamedTuple
+lazy import asyncio
 
 from faunadb.api.limits import Limits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
@@ -27,7 +27,7 @@ from faunadb.syscalls import allowed_cpus, set_malloc_thresholds, trim_heap
 
 MIB = 1024 * 1024
 LIMIT_BYTES_MIN = 512 * MIB  # the smallest supported limit
-WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 34 MiB
+WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 42 MiB
 WORKER_BYTES_MAX = 768 * MIB
 EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets about this much
 WORKERS_COUNT_MAX = 8
