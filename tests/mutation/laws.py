@@ -117,14 +117,14 @@ MUTATIONS = (
     Mutation(
         name="page of a function with a role shows what its filter now excludes by a reference",
         file="fql/executor/later_pages.py",
-        old="if items and time.guards_access(rt):",
+        old="if items and guards_access(rt, time.context):",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),
     Mutation(
         name="cursor of a function with a role shows versions that its filter has not seen",
         file=PAGE_TIME,
-        old="return bool(self.context.function_role) and",
+        old="return bool(reader.function_role) and",
         new="return False and",
         test=f"{LAWS}/test_page_jobs.py::test_cursor_of_a_function_never_shows_what_its_filter_now_excludes",
     ),

@@ -63,7 +63,7 @@ from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, Privileges, ReadTime
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
-from faunadb.fql.runtime.page_time import PageTime, PinnedSet, unpinned
+from faunadb.fql.runtime.page_time import PageTime, PinnedSet, guards_access, unpinned
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import Runtime
@@ -126,6 +126,7 @@ class DecodedCursor(NamedTuple):
     privileges: Privileges | None
     watches_documents: bool
     copied: Sequence[int]  # See `copied_collections`.
+    unfrozen: SetValue | None  # The set before `freeze_order`, if that `guards_access`.
 
 
 def encode_cursor(
@@ -135,7 +136,7 @@ def encode_cursor(
     size: int,
     *,
     is_first: bool = True,
-    copied: Sequence[int] | None = None,
+    previous: DecodedCursor | None = None,
 ) -> Cursor:
     """Return a cursor that resumes after `position`, or at the start if that is None.
 
@@ -143,8 +144,6 @@ def encode_cursor(
     have no snapshot, and `wire/tagged.py` appends a dot and the transaction time. The query may go
     on to write, so sorted sets are stored in their current order if this `is_first` page. On a
     later page, the offset in `position` may no longer match that.
-
-    `copied` are the `copied_collections` of the previous cursor, if there is one.
 
     The cursors of a live query contain no current time, so that they change only with the data.
     Their time of issue is that of the last migration.
@@ -157,11 +156,12 @@ def encode_cursor(
     snapshot = rt.base_at
     if snapshot is None and not rt.writes:
         snapshot = rt.view.before_writes_us if rt.may_write else rt.view.snapshot_ts
+    unfrozen = previous.unfrozen if previous else None
     if snapshot is None and position is not None and is_first:
+        unfrozen = source if guards_access(rt, rt.context) else None
         source = freeze_order(rt, source)
-    if copied is None:
-        copied = copied_collections(rt, source)
-    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied)
+    copied = previous.copied if previous else copied_collections(rt, source)
+    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, unfrozen)
     return Cursor(text, begins_now=snapshot is None)
 
 
@@ -189,6 +189,7 @@ def _encrypt_token(
     position: Any,
     source: SetValue,
     copied: Sequence[int] = (),
+    unfrozen: SetValue | None = None,
 ) -> str:
     context = rt.context
     issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
@@ -203,6 +204,9 @@ def _encrypt_token(
         and rt.view.feature_level() >= FILTERS_FEATURE_LEVEL
     )
     extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied]]
+    if unfrozen is not None:
+        charge_value(rt, unfrozen, with_code=True)
+        extras.append(_encode(rt, unfrozen))
     while extras and not extras[-1]:
         extras.pop()
     body = encode_value(
@@ -290,6 +294,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         privileges,
         any(flags[3:4]),
         flags[4] if flags[4:] else (),
+        decoder.decode(resolved(flags[5], time) if time else flags[5]) if flags[5:] else None,
     )
 
 

@@ -12,7 +12,13 @@ from faunadb.fql.executor.pages import Page, page
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
 from faunadb.fql.runtime.comparison import hash_key
-from faunadb.fql.runtime.page_time import PageDocuments, PageTime, outdated_guarded_page, pinned
+from faunadb.fql.runtime.page_time import (
+    PageDocuments,
+    PageTime,
+    guards_access,
+    outdated_guarded_page,
+    pinned,
+)
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc, SetValue
 
@@ -39,37 +45,43 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
         rt.pages = rt.pages or PageDocuments(are_current=False)
         for coll in cursor.copied:
             rt.view.past_reads[coll] = min(time.micros, rt.view.past_reads.get(coll, time.micros))
-    items, after = _page_at(rt, time, source, size, cursor.position)
+    items, after = _page_at(rt, time, source, size, cursor)
     if after is None:
         return {"data": items}
-    encode = partial(encode_cursor, rt, source, after, size, copied=cursor.copied)
+    encode = partial(encode_cursor, rt, source, after, size, previous=cursor)
     return {"data": items, "after": time.run(rt, encode)}
 
 
-def _page_at(rt: Runtime, time: PageTime, source: SetValue, size: int, position: Any) -> Page:
+def _page_at(
+    rt: Runtime, time: PageTime, source: SetValue, size: int, cursor: DecodedCursor
+) -> Page:
     """Read a page. In a query that may write, the last projections are applied to its documents."""
     are_current = rt.pages is not None and rt.pages.are_current
     if rt.pages is not None and type(source) is MapSet:
-        items, after = _page_at(rt, time, source.source, size, position)
+        items, after = _page_at(rt, time, source.source, size, cursor)
         mapped = replace(source, source=ArraySet(items))
         if are_current:
             return read_all(rt, mapped), after
         return pinned(rt, time.run(rt, read_all, rt, mapped), time), after
-    items, after = time.run(rt, page, rt, source, size, position)
+    items, after = time.run(rt, page, rt, source, size, cursor.position)
     items = pinned(rt, items, time)
     if are_current:
         items = [item for item in items if type(item) is not Doc or not is_null(rt, item)]
-        if items and time.guards_access(rt):
+        if items and guards_access(rt, time.context):
             present = PageTime(rt.view.before_writes_us, time.context, time.past)
-            present.run(rt, _check_members, rt, source, position, items)
+            present.run(rt, _check_members, rt, cursor, items)
     return items, after
 
 
-def _check_members(rt: Runtime, source: SetValue, position: Any, items: list[Any]) -> None:
-    """Raise `outdated_page` unless `source` still has all `items`, which followed `position`."""
+def _check_members(rt: Runtime, cursor: DecodedCursor, items: list[Any]) -> None:
+    """Raise `outdated_page` unless the cursor's set, without its projections, still has `items`."""
+    source = cursor.unfrozen or cursor.source
+    while type(source) is MapSet:
+        source = source.source
     missing = {hash_key(rt, item) for item in items}
     # The position in a sorted set is an offset, which the loss of earlier elements makes too large.
-    found = (item for after in (position, None) for item, _ in source.elements(rt, after))
+    starts = (None,) if cursor.unfrozen else (cursor.position, None)
+    found = (item for after in starts for item, _ in source.elements(rt, after))
     for item in found:
         rt.charge(1)
         missing.discard(hash_key(rt, item))

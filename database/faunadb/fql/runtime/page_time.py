@@ -7,7 +7,7 @@ the privileges of a cursor, and not `history_read` (safety rule 31 in `docs/inte
 A write that is computed from an earlier version would lose an update. `PageDocuments` therefore
 records what the pages of a query have shown. If the query then fails, or writes to a collection
 that they have read, `evaluate.run` starts it again. Its pages then select the same documents, but
-show current versions, or fail if those could be secret (`PageTime.guards_access`).
+show current versions, or fail if those could be secret (`guards_access`).
 """
 
 from collections.abc import Callable, Iterator
@@ -57,13 +57,6 @@ class PageTime(int):
         is_trusted = not role or rt.caller.role in SERVER_ROLES
         return is_trusted or rt.context_for(self.context).function_role == role
 
-    def guards_access(self, rt: Runtime) -> bool:
-        """Return whether the page's set may be all that hides a document from the caller.
-
-        That is so in a function with a role. The set has only accepted the version at the snapshot.
-        """
-        return bool(self.context.function_role) and rt.caller.role not in SERVER_ROLES
-
     def run[T](self, rt: Runtime, read: Callable[..., T], *args: Any) -> T:
         """Return `read(*args)`, as a part of reading the page."""
         saved = rt.at, rt.base_at, rt.past
@@ -73,6 +66,14 @@ class PageTime(int):
             return read(*args)
         finally:
             rt.at, rt.base_at, rt.past = saved
+
+
+def guards_access(rt: Runtime, reader: Context) -> bool:
+    """Return whether a set that `reader` pages may be all that hides a document from the caller.
+
+    That is so in a function with a role. The set has only accepted the version at the snapshot.
+    """
+    return bool(reader.function_role) and rt.caller.role not in SERVER_ROLES
 
 
 def on_page[T](rt: Runtime, time: PageTime, read: Callable[..., T], *args: Any) -> T:
@@ -160,7 +161,7 @@ class PageDocuments:
             self.copies_us = min(time.micros, self.copies_us or time.micros)
             return
         self.keys.add(value.key)
-        if not (self.are_current and value.at is None and time.guards_access(rt)):
+        if not (self.are_current and value.at is None and guards_access(rt, time.context)):
             return
         if value.id >= 0 and (_committed_us(rt, value.coll, value.id) or 0) > time.micros:
             raise outdated_guarded_page()

@@ -219,6 +219,9 @@ FILTERS = [
     "Account.where(.owner == 'ada').flatMap(a => Order.where(.account == a)).order(.id)",
     f"{OWN}.concat(Order.where(.id == 9))",
     f"{OWN}.map(o => Order(o.id)).order(.id)",
+    # The cursor of a query that has written contains the elements of these sets.
+    f"{{ Line.create({{}}); {OWN}.order(.n, .id).map(o => o) }}",
+    f"{{ Line.create({{}}); {OWN}.distinct() }}",
 ]
 
 
@@ -263,6 +266,24 @@ def test_job_in_a_function_can_empty_its_set(source, role):
     store.data("job(c)", secret, c=cursor)
 
     assert store.data("Order.all().count()") == 0
+
+
+def test_filter_of_a_function_is_tested_for_every_later_page():
+    source = f"{{ Line.create({{}}); {OWN}.order(.n, .id) }}"
+    skip = "Set.paginate(cursor).after"
+    store = store_with(
+        SHOP.replace("(SOURCE).paginate(2)", f"({source}).paginate(1)")
+        .replace("else Set", f"else if (Account(1).owner == 'ada') {skip} else Set")
+        .replace("STEPS", "o.update({ paid: true }).credit")
+        .replace("ROLE", "server")
+    )
+    store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
+    store.data("[1, 2, 3].forEach(id => Order.create({ id: id, account: Account(1) }))")
+    secret = store.data(f"{TOKEN}.secret")
+    third = store.data("job(c)", secret, c=store.data("job(null)", secret))
+    store.data("Account(1).update({ owner: 'bob', balance: 500 })")
+
+    assert store.error("job(c)", secret, c=third) == "outdated_page"
 
 
 @pytest.mark.parametrize("other", ["A(2).update({ sum: 500 })", "A(1).update({ sum: 500 })"])
