@@ -77,7 +77,7 @@ def test_missing_bucket_and_wrong_key_are_summarized(server: Emulator, tmp_path:
         stores.append(open_store(server.url, tmp_path))
 
     # The emulator answers a wrong key with the code that Azure uses for its firewall.
-    hint = "check (the |that the storage account's firewall )"
-    for objects in stores:
+    hints = "check the ", "check that the storage account's firewall "
+    for objects, hint in zip(stores, hints, strict=False):
         with pytest.raises(StoreFailed, match=rf"^[^<\n]*HTTP 40[34][^<\n]*; {hint}[^<\n]*$"):
             objects.put("x", b"1")

@@ -171,8 +171,11 @@ def test_cursor_of_a_function_never_shows_what_its_filter_now_excludes(projectio
     store.data("Note(2).update({ owner: User(2), text: 'private', seen: null })")
 
     assert store.data("mine(c, null).texts", ada, c=cursor) == ["old"]
-    for text in ("mine(c, 'add').texts", "abort([mine(c, null).texts, 'a'.replace('a', 'b')])"):
-        assert "private" not in str(store.query(text, ada, c=cursor))
+    added = store.query("mine(c, 'add').texts", ada, c=cursor)["data"]
+    aborted = store.query("abort([mine(c, null).texts, 'a'.replace('a', 'b')])", ada, c=cursor)
+    assert "private" not in str([added, aborted])
+    assert added == ["old"] or added["code"] == "outdated_page"
+    assert aborted["data"]["code"] == "outdated_page"
     assert store.error("mine(c, 'mark')", ada, c=cursor) == "outdated_page"
     assert store.data("Note(2).seen") is None
 
