@@ -80,7 +80,11 @@ def _candidates(view: View) -> list[int]:
     if len(voters) != view.desired.spec.voters:
         return [each for each in view.member_ids if each not in voters]
     learner = (roster.replacement_learner(view) if lost_voters(view) else None) or view.successor
-    return [learner.id] if learner is not None else []
+    if learner is not None:
+        return [learner.id]
+    # During a scale-up, the replacement of a lost voter gets its pod before it joins.
+    pvcs = map(view.observed.pvc, view.joining_member_ids)
+    return [pvc.member_id for pvc in pvcs if pvc is not None and pvc.replaces]
 
 
 def _is_shrinking(view: View) -> bool:

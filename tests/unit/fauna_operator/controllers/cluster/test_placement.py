@@ -93,6 +93,30 @@ def test_no_operation_leaves_a_majority_in_one_zone(seed: int) -> None:
 
 
 @pytest.mark.parametrize("spread", ["Required", "Preferred"])
+@pytest.mark.parametrize(("voters", "lost_zones"), [(3, "a"), (3, "c"), (5, "ab"), (5, "bc")])
+@pytest.mark.slow
+def test_voters_that_are_lost_during_a_scale_up_are_replaced_in_other_zones(
+    spread: str, voters: int, lost_zones: str
+) -> None:
+    env = started(
+        "abc" * 8,
+        replicas=voters,
+        maxVoters=voters,
+        scheduling={"zoneSpread": spread},
+        selfHealing={"maxReplacementsPerHour": 10},
+    )
+    lost = [env.voter_in(zone) for zone in lost_zones]
+
+    env.edit(replicas=voters + 3)
+    for member_id in lost:
+        env.lose_volume(member_id)
+    env.settle()
+
+    assert not env.has_majority_zone(), env.zones()
+    assert set(range(1, voters + 4 + len(lost))) - set(lost) == env.alive()  # none was discarded
+
+
+@pytest.mark.parametrize("spread", ["Required", "Preferred"])
 @pytest.mark.slow
 def test_successor_stays_in_the_zone_of_its_predecessor(spread: str) -> None:
     env = started("abc", scheduling={"zoneSpread": spread, "nodeAntiAffinity": "Preferred"})
