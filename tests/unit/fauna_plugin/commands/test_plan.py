@@ -120,6 +120,16 @@ def test_operator_does_what_was_predicted(seed: int) -> None:
         assert expected == actual, change
 
 
+def test_new_members_are_not_named_like_removed_read_replicas() -> None:
+    env = started(replicas=5, maxVoters=3)
+    env.edit(replicas=3)
+    env.settle()
+
+    forecast = predicted(ZonedKubectl(env), replicas=4)
+
+    assert {6} == numbers(forecast["members"], "Add") == numbers(forecast["volumes"], "Create")
+
+
 def test_text_lists_the_moves_and_their_effect() -> None:
     env = started(replicas=1)
     env.add_nodes("b", "new")

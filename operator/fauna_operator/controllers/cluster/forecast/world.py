@@ -107,8 +107,8 @@ class World:
         if not is_bootstrapped:
             self.voters, self.learners = set(), set()
         self._leader = next((key for key, role in roles.items() if role == "Leader"), 0)
-        quarantined = (pvc.member_id for pvc in self._pvcs() if pvc.quarantined and pvc.nonce)
-        self._highest = max((0, *self.members, *quarantined))
+        configuration = internal(self.status).get("configuration", {})
+        self._highest = max((configuration.get("highestMemberID", 0), *self.members))
         self._failing = {
             pod.uid
             for pod in self._pods()

@@ -210,6 +210,7 @@ def _bookkeeping(desired: Desired, observed: Observed, plan: Plan, now: float) -
             "incarnation": config.id.incarnation,
             "term": config.id.term,
             "index": config.id.index,
+            "highestMemberID": config.highest_member_id,
         }
     return fields
 

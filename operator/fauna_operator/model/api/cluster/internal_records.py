@@ -36,6 +36,9 @@ class ConfigurationStatus(TypedDict, total=False):
     index: Int64
     """The Raft index of the configuration entry."""
 
+    highestMemberID: int
+    """The highest ID that has ever been in the configuration, after which a prediction counts."""
+
 
 class JoinedMembers(TypedDict, total=False):
     """The `status.internal.joined` of a FaunaCluster."""
