@@ -306,7 +306,9 @@ def test_query_that_may_write_depends_on_no_more_documents_than_by_row(
 
 
 @pytest.mark.parametrize("seed", seeds(1, 3, 12))
-def test_query_that_may_write_reads_no_surplus(dependencies: Dependencies, seed: int) -> None:
+def test_query_that_may_write_reads_no_surplus(
+    store: EngineStore, dependencies: Dependencies, seed: int
+) -> None:
     rng = random.Random(seed)
     has_surplus = False
     for _ in range(by_effort(15, 40)):
@@ -314,8 +316,13 @@ def test_query_that_may_write_reads_no_surplus(dependencies: Dependencies, seed:
         text = random_search(rng).replace("<trap>", "true")
         with plain_evaluator():
             needed = dependencies(text, who)
+            needed_reads = json.loads(evaluate(store, text, who)[0].stats)["read_ops"]
         with random_sizes(rng):
-            assert dependencies(may_write(text), who) <= needed, (who, text)
+            if extra := dependencies(may_write(text), who) - needed:
+                # The row that shows whether a page is the last. By row, its index entry suffices.
+                reads = json.loads(evaluate(store, may_write(text), who)[0].stats)["read_ops"]
+                assert "paginate" in text, (who, text)
+                assert (1, needed_reads) == (len(extra), reads), (who, text)
             has_surplus |= dependencies(text, who) > needed
 
     assert has_surplus
