@@ -168,6 +168,8 @@ class ColumnCache:
         if added_bytes > 0 and not self.make_room(table, added_bytes):
             self.remove(table, slot)  # Otherwise each query would repeat the work.
             return
+        if table.slot_of(slot.low) is not known:
+            return  # It has lost idle fields to make room, and `slot` would bring them back.
         place = bisect_left(table.slots, slot.low, key=_low_of)
         table.slots[place : place + (table.slot_of(slot.low) is not None)] = [slot]
         if place and not len(slot.segment.ids) + len(table.slots[place - 1].segment.ids):

@@ -217,6 +217,18 @@ def test_idle_field_gives_way_while_its_table_is_in_use(full):
     assert 0.9 < full.share("first", field="b")
 
 
+@pytest.mark.parametrize("spare_bytes", range(0, 400, 50))
+def test_segment_that_gains_a_field_does_not_bring_back_an_idle_one(member, spare_bytes):
+    member.add("first", documents=SEGMENT_ROWS)
+    assert 1 == member.share("first")
+    member.store.cache_bytes_max = member.cache.size_bytes + spare_bytes
+    for _ in range(2):
+        member.now_s += cache.IDLE_S * 0.6
+        member.data("first", "T.all().count()")
+
+    assert 1 == member.share("first", field="b")
+
+
 def test_idle_table_stays_while_there_is_room_until_it_expires(full):
     full.now_s += cache.EXPIRY_S - 1
     full.cache.trim()
