@@ -857,8 +857,11 @@ def reversed_set(rt: Runtime, source: SetValue) -> SetValue:
     """Charge for copying the tree of `source`, whose branches may be shared, and reverse it."""
     parts = [source]
     for part in parts:
-        rt.charge(1 + len(part.items) // COPIED_ELEMENTS_PER_STEP if type(part) is ArraySet else 1)
+        rt.charge(1)
         parts += parts_of(part).values()
+    # Nothing checks the memory during the copy, so it is one operation with one charge.
+    copied = sum(len(part.items) for part in parts if type(part) is ArraySet)
+    rt.charge(len(parts) // 4 + copied // COPIED_ELEMENTS_PER_STEP)
     return source.reverse()
 
 

@@ -384,6 +384,10 @@ def refilled_excesses(
     return found
 
 
+def test_reversal_of_shared_arrays_is_bounded_with_the_reserve(store: EngineStore) -> None:
+    assert {} == refilled_excesses(store, [f"{shared_set('numbers.toSet()', 10)}.reverse()"])
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("owner", DECLARATIONS)
 def test_every_built_in_is_bounded_with_the_reserve(store: EngineStore, owner: str) -> None:
