@@ -122,6 +122,13 @@ MUTATIONS = (
         test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),
     Mutation(
+        name="frozen cursor without its time shows what the function's filter now excludes",
+        file="fql/executor/later_pages.py",
+        old="    if cursor.unfrozen is not None:",
+        new="    if False:",
+        test=f"{LAWS}/test_page_jobs.py::test_changed_time_of_a_cursor_shows_only_what_the_filter_accepts",
+    ),
+    Mutation(
         name="cursor of a function with a role shows versions that its filter has not seen",
         file=PAGE_TIME,
         old="return bool(reader.function_role) and",

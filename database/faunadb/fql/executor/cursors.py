@@ -158,8 +158,9 @@ def encode_cursor(
         snapshot = rt.view.before_writes_us if rt.may_write else rt.view.snapshot_ts
     unfrozen = previous.unfrozen if previous else None
     if snapshot is None and position is not None and is_first:
-        unfrozen = source if guards_access(rt, rt.context) else None
-        source = freeze_order(rt, source)
+        frozen = freeze_order(rt, source)
+        unfrozen = source if frozen is not source and guards_access(rt, rt.context) else None
+        source = frozen
     copied = previous.copied if previous else copied_collections(rt, source)
     text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, unfrozen)
     return Cursor(text, begins_now=snapshot is None)
@@ -194,19 +195,19 @@ def _encrypt_token(
     context = rt.context
     issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
     charge_value(rt, [position, source], with_code=True)
+    if unfrozen is not None:
+        charge_value(rt, unfrozen, with_code=True)
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
-    computed = computed_fields_in(rt, [place, tree] if kind == "events" else tree)
+    guards = [] if unfrozen is None else [_encode(rt, unfrozen)]
+    computed = computed_fields_in(rt, [place, tree] if kind == "events" else ["[", tree, *guards])
     digest = order_digest(rt, tree) if kind == "page" else b""
     watches_documents = (
         kind == "events"
         and _is_filtered_index(source)
         and rt.view.feature_level() >= FILTERS_FEATURE_LEVEL
     )
-    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied]]
-    if unfrozen is not None:
-        charge_value(rt, unfrozen, with_code=True)
-        extras.append(_encode(rt, unfrozen))
+    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied], *guards]
     while extras and not extras[-1]:
         extras.pop()
     body = encode_value(
@@ -276,6 +277,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
     position = decoder.decode(position)
+    unfrozen = decoder.decode(resolved(flags[5], time) if time else flags[5]) if flags[5:] else None
     watched = [tuple(path) for path in position] if kind == "events" else []
     if issued_us < rt.schema.last_migration_us:
         check_migrations(rt, issued_us, decoder.code, watched)
@@ -294,7 +296,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         privileges,
         any(flags[3:4]),
         flags[4] if flags[4:] else (),
-        decoder.decode(resolved(flags[5], time) if time else flags[5]) if flags[5:] else None,
+        unfrozen,
     )
 
 
@@ -532,7 +534,7 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
 
     Their positions are offsets, which would point to other elements if the next page were sorted
     again at a later snapshot. A sorted set of more than 16,000 elements stays as it is, and resumes
-    after the sort keys in its position, as an index does.
+    after the sort keys in its position, as an index does. A set without such parts is returned.
     """
     if isinstance(source, PinnedSet):
         return source
@@ -541,8 +543,11 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
         return ArraySet(items, source.size) if len(items) <= ELEMENTS_MAX else source
     if isinstance(source, DistinctSet | GroupSet | ReverseSet):
         return ArraySet(read_all(rt, source), source.size)
-    if isinstance(source, TakeSet):
-        source = replace(source, source=head(source.source, source.limit))
     rt.charge(1)
-    parts = {name: freeze_order(rt, part) for name, part in parts_of(source).items()}
-    return replace(source, **parts) if parts else source  # type: ignore[type-var]
+    parts = parts_of(source)
+    if isinstance(source, TakeSet):
+        parts["source"] = head(source.source, source.limit)
+    frozen = {name: freeze_order(rt, part) for name, part in parts.items()}
+    if all(part is getattr(source, name) for name, part in frozen.items()):
+        return source
+    return replace(source, **frozen)  # type: ignore[type-var]

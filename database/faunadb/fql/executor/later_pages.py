@@ -23,15 +23,16 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc, SetValue
 
 
-def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict[str, Any]:
+def page_object(
+    rt: Runtime, source: SetValue, size: int, previous: DecodedCursor | None
+) -> dict[str, Any]:
     """Read one page as an object with `data` and, unless it is the last page, `after`."""
+    position = previous.position if previous else None
     items, after = page(rt, source, size, position)
     if after is None:
         return {"data": items}
-    return {
-        "data": items,
-        "after": encode_cursor(rt, source, after, size, is_first=position is None),
-    }
+    cursor = encode_cursor(rt, source, after, size, is_first=position is None, previous=previous)
+    return {"data": items, "after": cursor}
 
 
 def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
@@ -40,7 +41,9 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
     _check_index_privileges(rt, source)
     time = page_time(rt, cursor.snapshot, cursor.privileges)
     if time is None:
-        return page_object(rt, source, size, cursor.position)
+        _check_frozen(rt, cursor, size)
+        return page_object(rt, source, size, cursor)
+    time.run(rt, _check_frozen, rt, cursor, size)
     if rt.may_write:
         rt.pages = rt.pages or PageDocuments(are_current=False)
         for coll in cursor.copied:
@@ -66,18 +69,34 @@ def _page_at(
     items, after = time.run(rt, page, rt, source, size, cursor.position)
     items = pinned(rt, items, time)
     if are_current:
-        items = [item for item in items if type(item) is not Doc or not is_null(rt, item)]
+        items = _existing(rt, items)
         if items and guards_access(rt, time.context):
             present = PageTime(rt.view.before_writes_us, time.context, time.past)
             present.run(rt, _check_members, rt, cursor, items)
     return items, after
 
 
-def _check_members(rt: Runtime, cursor: DecodedCursor, items: list[Any]) -> None:
-    """Raise `outdated_page` unless the cursor's set, without its projections, still has `items`."""
-    source = cursor.unfrozen or cursor.source
+def _check_frozen(rt: Runtime, cursor: DecodedCursor, size: int) -> None:
+    """Test the frozen elements of a page at its time, which the caller can change."""
+    if cursor.unfrozen is not None:
+        items, _ = page(rt, _unprojected(cursor.source), size, cursor.position)
+        if items := _existing(rt, items):
+            _check_members(rt, cursor, items)
+
+
+def _existing(rt: Runtime, items: list[Any]) -> list[Any]:
+    return [item for item in items if type(item) is not Doc or not is_null(rt, item)]
+
+
+def _unprojected(source: SetValue) -> SetValue:
     while type(source) is MapSet:
         source = source.source
+    return source
+
+
+def _check_members(rt: Runtime, cursor: DecodedCursor, items: list[Any]) -> None:
+    """Raise `outdated_page` unless the cursor's set, without its projections, still has `items`."""
+    source = _unprojected(cursor.unfrozen or cursor.source)
     missing = {hash_key(rt, item) for item in items}
     # The position in a sorted set is an offset, which the loss of earlier elements makes too large.
     starts = (None,) if cursor.unfrozen else (cursor.position, None)

@@ -271,7 +271,66 @@ def test_job_in_a_function_can_empty_its_set(source, role):
     assert store.data("Order.all().count()") == 0
 
 
-def test_filter_of_a_function_is_tested_for_every_later_page():
+# The time after a cursor's dot is not authenticated.
+SUFFIXES = {
+    "kept": "",
+    "removed": '""',
+    "later": '".#{Time.now()}"',
+    "future": '".2999-01-01T00:00:00Z"',
+}
+
+
+def with_suffix(store, cursor, name):
+    return cursor.partition(".")[0] + store.data(SUFFIXES[name]) if SUFFIXES[name] else cursor
+
+
+@pytest.mark.parametrize("steps", ["o.credit", "o.update({ paid: true }).credit"])
+@pytest.mark.parametrize("suffix", SUFFIXES)
+@pytest.mark.parametrize("owner", ["ada", "bob"])
+def test_changed_time_of_a_cursor_shows_only_what_the_filter_accepts(owner, suffix, steps):
+    for source in FILTERS:
+        store, secret, cursor = shop_with(f"{{ Line.create({{}}); {source} }}", steps, TOKEN)
+        store.data(f"Account(1).update({{ owner: '{owner}', balance: 500 }})")
+        cursor = with_suffix(store, cursor, suffix)
+        store.data("Line.create({})")
+
+        found = store.query("job(c)", secret, c=cursor)["data"]
+
+        if owner == "ada":
+            assert found == [0 if (suffix, steps) == ("kept", "o.credit") else 500] * 2, source
+        elif type(found) is list:
+            assert 500 not in found, source
+        else:
+            assert found["code"] == "outdated_page", source
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (
+            "blocked: Boolean?",
+            "locked: Boolean?\n migrations { move .blocked -> .locked }",
+        ),
+        ("compute blocked = (a => a.locked)", "compute closed = (a => a.locked)"),
+    ],
+)
+def test_frozen_cursor_ends_when_a_field_of_its_filter_is_gone(before, after):
+    source = "{ Line.create({}); Order.where(.account.blocked != true).order(.id) }"
+    shop = SHOP.replace("SOURCE", source).replace("STEPS", "o.credit").replace("ROLE", "server")
+    shop = shop.replace("collection Account {", "collection Account { *: Any\n FIELD\n")
+    store = store_with(shop.replace("FIELD", before))
+    store.data("Account.create({ id: 1, balance: 0 })")
+    store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
+    secret = store.data(f"{TOKEN}.secret")
+    cursor = store.data("job(null)", secret)
+
+    push(store, shop.replace("FIELD", after))
+
+    assert store.error("job(c)", secret, c=cursor) == "invalid_cursor"
+
+
+@pytest.mark.parametrize("suffix", ["kept", "removed"])
+def test_filter_of_a_function_is_tested_for_every_later_page(suffix):
     source = f"{{ Line.create({{}}); {OWN}.order(.n, .id) }}"
     skip = "Set.paginate(cursor).after"
     store = store_with(
@@ -283,7 +342,8 @@ def test_filter_of_a_function_is_tested_for_every_later_page():
     store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
     store.data("[1, 2, 3].forEach(id => Order.create({ id: id, account: Account(1) }))")
     secret = store.data(f"{TOKEN}.secret")
-    third = store.data("job(c)", secret, c=store.data("job(null)", secret))
+    second = with_suffix(store, store.data("job(null)", secret), suffix)
+    third = store.data("job(c)", secret, c=second)
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
     assert store.error("job(c)", secret, c=third) == "outdated_page"
