@@ -96,6 +96,11 @@ class Backup(msgspec.Struct, frozen=True):
     def created_us(self) -> int:
         return parse_time(self.manifest.created)
 
+    @property
+    def has_known_window(self) -> bool:
+        """False if the window is only the time of creation, which a damaged segment may precede."""
+        return not (self.is_cut_by_damage and self.to_us == self.from_us > self.last_ts)
+
 
 class Timeline(msgspec.Struct, frozen=True):
     """One incarnation of one cluster. `backups` are oldest first, and may be empty."""
@@ -118,7 +123,8 @@ class Timeline(msgspec.Struct, frozen=True):
     def windows(self) -> list[tuple[int, int]]:
         """Return the recoverable time ranges, merged and in ascending order."""
         merged: list[tuple[int, int]] = []
-        for first, last in sorted((each.from_us, each.to_us) for each in self.backups):
+        known = (each for each in self.backups if each.has_known_window)
+        for first, last in sorted((each.from_us, each.to_us) for each in known):
             if merged and first <= merged[-1][1]:
                 merged[-1] = merged[-1][0], max(last, merged[-1][1])
             else:

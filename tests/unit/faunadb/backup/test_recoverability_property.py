@@ -39,6 +39,7 @@ from support.recoverability.world import FAILURES, LIMITS, NAME, World
 STEPS = 40
 SEEDS = (8, 20, 37)  # tests/mutation/backups.py relies on these
 REFUSED_FIRST_WRITE_SEED = 70620003  # The segment after a backup of an empty cluster is modified.
+UNRECORDED_DAMAGE_SEED = 223462498  # The segment after a restore is damaged in a read-only store.
 LAG_US = int((READY_LAG_S + LIMITS.poll_s) * 1e6)
 WEIGHTS = {
     "write": 10,
@@ -259,7 +260,9 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
     loop.close()
 
 
-@pytest.mark.parametrize("seed", [*sample(SEEDS, 1), REFUSED_FIRST_WRITE_SEED, *seeds(0, 0, 20)])
+@pytest.mark.parametrize(
+    "seed", [*sample(SEEDS, 1), REFUSED_FIRST_WRITE_SEED, UNRECORDED_DAMAGE_SEED, *seeds(0, 0, 20)]
+)
 def test_what_the_status_lists_can_be_restored(
     loop: VirtualLoop, tmp_path: Path, seed: int
 ) -> None:
