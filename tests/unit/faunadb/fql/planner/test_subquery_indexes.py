@@ -90,6 +90,9 @@ def test_plan_names_the_same_index_for_one_row_and_for_twenty(seed: int) -> None
 
         # One row names several indexes if they take turns. A batch reads only the preferred one.
         (index,) = indexes_in(together)
-        assert index in indexes_in(plans_of(store, subquery, 1, who)), f"{who}: {subquery}"
+        alone = plans_of(store, subquery, 1, who)
+        # A scan can take turns too, and its first document is that of the first row.
+        has_scan_won = [(plan["operation"], plan["documents"]) for plan in alone] == [("scan", 1)]
+        assert has_scan_won or index in indexes_in(alone), f"{who}: {subquery}"
 
     assert batched > count // 10
