@@ -18,11 +18,6 @@ PLANNED = "Planned"  # any other member that was healthy when it left
 UNSCHEDULABLE = "Unschedulable"  # the successor for a drain, which found no node
 
 
-def read_replicas(status: ClusterStatus) -> set[int]:
-    """Return the IDs of the read replicas as of the last observation with a leader."""
-    return {key for key, entry in _stored(status).items() if entry["state"] == READ_REPLICA}
-
-
 def surplus_replicas(observed: Observed) -> set[int]:
     """Return the IDs of the read replicas that scaling has removed from a healthy cluster."""
     return {key for key, entry in _stored(observed.status).items() if entry["state"] == SURPLUS}

@@ -130,6 +130,18 @@ def test_new_members_are_not_named_like_removed_read_replicas() -> None:
     assert {6} == numbers(forecast["members"], "Add") == numbers(forecast["volumes"], "Create")
 
 
+def test_pending_successor_of_a_hibernated_cluster_is_no_voter() -> None:
+    env = started()
+    for change in ({"scheduling": {"nodeSelector": {"pool": "none"}}}, {"hibernated": True}):
+        env.edit(**change)
+        env.settle()
+
+    forecast = predicted(ZonedKubectl(env), hibernated=False, replaceMembers=[2])
+
+    assert not numbers(forecast["members"], "Move", "Remove")
+    assert 1 == forecast["faultTolerance"]["after"]
+
+
 def test_text_lists_the_moves_and_their_effect() -> None:
     env = started(replicas=1)
     env.add_nodes("b", "new")

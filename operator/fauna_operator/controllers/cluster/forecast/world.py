@@ -12,7 +12,6 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.controllers.cluster import removals
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.placement import Placement
 from fauna_operator.model import (
@@ -100,14 +99,14 @@ class World:
         roles = {key: entry.get("role") for key, entry in entries.items()}
         self.voters = {key for key, role in roles.items() if role in ("Leader", "Voter")}
         self.learners = {key for key, role in roles.items() if role == "Learner"}
+        configuration = internal(self.status).get("configuration", {})
         if not self.voters:  # Without a leader, the status has no roles.
-            self.learners = removals.read_replicas(self.status) & roles.keys()
+            self.learners = roles.keys() & configuration.get("learners", ())
             self.voters = roles.keys() - self.learners
         is_bootstrapped = self.identity is not None and self.identity.bootstrapped
         if not is_bootstrapped:
             self.voters, self.learners = set(), set()
         self._leader = next((key for key, role in roles.items() if role == "Leader"), 0)
-        configuration = internal(self.status).get("configuration", {})
         self._highest = max((configuration.get("highestMemberID", 0), *self.members))
         self._failing = {
             pod.uid

@@ -211,6 +211,7 @@ def _bookkeeping(desired: Desired, observed: Observed, plan: Plan, now: float) -
             "term": config.id.term,
             "index": config.id.index,
             "highestMemberID": config.highest_member_id,
+            "learners": [peer.id for peer in config.learners][:LIST_ITEMS_MAX],
         }
     return fields
 

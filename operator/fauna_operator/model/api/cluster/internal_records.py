@@ -39,6 +39,9 @@ class ConfigurationStatus(TypedDict, total=False):
     highestMemberID: int
     """The highest ID that has ever been in the configuration, after which a prediction counts."""
 
+    learners: list[int]
+    """The IDs of the members that do not vote, for a prediction while there is no leader."""
+
 
 class JoinedMembers(TypedDict, total=False):
     """The `status.internal.joined` of a FaunaCluster."""
