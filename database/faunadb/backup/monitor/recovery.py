@@ -70,7 +70,7 @@ def assess(
     ]
     if not current or not current[-1].backups:
         reason, message = _without_backup(catalog, number)
-    elif archives:
+    elif archives or not current[-1].windows():
         reason, message = _archive_fault(current[-1], status.archived_index)
     else:
         reason, message = _newest_backup_fault(catalog, current[-1])

@@ -154,6 +154,22 @@ def test_without_archiving_a_damaged_newest_backup_is_reported(tmp_path: Path, n
     assert "" == archive.check().reason
 
 
+@pytest.mark.parametrize("archives", [True, False])
+def test_time_of_creation_is_no_window_if_the_next_segment_is_damaged(
+    tmp_path: Path, archives: bool
+) -> None:
+    history = History(objects := FolderObjectStore(tmp_path))
+    history.backup("b1", 0.5)
+    record_damage(objects, history.write(1).archive(2, 2), "a test")
+    status = ArchiveStatus(cluster_id=CLUSTER_ID, incarnation=1, archived_index=2)
+    checker = StoreChecker(objects, lambda: status, archives=archives)
+
+    asyncio.run(checker.check())
+
+    found = checker.recovery()
+    assert ((), "ArchiveDamaged", True) == (found.windows, found.reason, found.needs_backup)
+
+
 def test_segment_that_fails_authentication_is_recorded_for_restores(tmp_path: Path) -> None:
     (tmp_path / "current").write_text("11" * 32)
     archive = Archive(tmp_path / "store", tmp_path)
