@@ -124,9 +124,16 @@ MUTATIONS = (
     Mutation(
         name="frozen cursor without its time shows what the function's filter now excludes",
         file="fql/executor/later_pages.py",
-        old="    if cursor.unfrozen is not None:",
-        new="    if False:",
-        test=f"{LAWS}/test_page_jobs.py::test_changed_time_of_a_cursor_shows_only_what_the_filter_accepts",
+        old="if cursor.unfrozen is not None and",
+        new="if False and",
+        test=f"{LAWS}/test_page_jobs.py::test_cursor_of_a_query_that_wrote_shows_only_what_the_filter_accepts",
+    ),
+    Mutation(
+        name="caller chooses the commit time of a function's cursor",
+        file="fql/executor/cursors.py",
+        old="if not time_signatures.is_signed(key, time_text, signature):",
+        new="if False:",
+        test=f"{LAWS}/test_page_jobs.py::test_time_of_a_function_cannot_be_changed",
     ),
     Mutation(
         name="cursor of a function with a role shows versions that its filter has not seen",

@@ -5,9 +5,10 @@ body that AES-SIV (RFC 5297) encrypts and authenticates:
 
     [version, kind, scope, incarnation, issuer, time of issue, snapshot or null, page size,
      position, set, the issuer's privileges at the snapshot, true if it awaits its commit time,
-     the computed fields that it may use, the digest of the code that orders it]
+     the computed fields that it may use, the digest of the code that orders it,
+     `watches_documents`, `copied`, the fields of `_Guard`]
 
-The last three are omitted from the end if they are false or empty. The set is stored as its tree
+Those after the privileges are omitted from the end if false or empty. The set is stored as its tree
 (see `sets.py`). Its functions are stored as source text with their captured values, which the
 client may not be allowed to see. `cursor_authors` decides with which privileges they run. A token
 that fails verification raises `invalid_cursor`. So does a token whose index was replaced, whose
@@ -60,10 +61,11 @@ from faunadb.fql.executor.sets import (
 )
 from faunadb.fql.runtime.authorization import past_of, snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, Privileges, ReadTime
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
-from faunadb.fql.runtime.page_time import PageTime, PinnedSet, guards_access, unpinned
+from faunadb.fql.runtime.page_time import PageTime, PinnedSet, unpinned
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import Runtime
@@ -82,6 +84,7 @@ from faunadb.fql.runtime.values import (
     SetValue,
     UserFunction,
 )
+from faunadb.fql.wire import time_signatures
 from faunadb.model.schema import Bound, IndexStatus
 from faunadb.model.times import parse_time
 from faunadb.model.value_codec import decode_value, encode_value
@@ -100,6 +103,7 @@ VERSION = 7
 KEY_BYTES = 32
 IDS_FEATURE_LEVEL = 4  # An earlier member knows an ID in a token only as a string.
 FILTERS_FEATURE_LEVEL = 4  # An earlier member watches only the entries of a filtered index.
+SIGNATURES_FEATURE_LEVEL = 4  # An earlier member refuses a time with a signature.
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
@@ -126,7 +130,19 @@ class DecodedCursor(NamedTuple):
     privileges: Privileges | None
     watches_documents: bool
     copied: Sequence[int]  # See `copied_collections`.
-    unfrozen: SetValue | None  # The set before `freeze_order`, if that `guards_access`.
+    unfrozen: SetValue | None  # The set before `freeze_order`, in a function with a role.
+    is_authentic: bool  # `snapshot` is surely that of the first page. Only a function needs it.
+
+
+class _Guard(NamedTuple):
+    """The end of the body. If it `is_signed`, it `is_authentic` only with its signed time."""
+
+    unfrozen: Any = None
+    is_authentic: bool = False
+    is_signed: bool = False
+
+
+_NO_GUARD = _Guard()
 
 
 def encode_cursor(
@@ -143,7 +159,8 @@ def encode_cursor(
     A query that has written sees its own writes, which have no timestamp yet. Its cursors therefore
     have no snapshot, and `wire/tagged.py` appends a dot and the transaction time. The query may go
     on to write, so sorted sets are stored in their current order if this `is_first` page. On a
-    later page, the offset in `position` may no longer match that.
+    later page, the offset in `position` may no longer match that. In a function with a role, the
+    set may be all that hides data from the caller, so the appended time is signed.
 
     The cursors of a live query contain no current time, so that they change only with the data.
     Their time of issue is that of the last migration.
@@ -156,14 +173,23 @@ def encode_cursor(
     snapshot = rt.base_at
     if snapshot is None and not rt.writes:
         snapshot = rt.view.before_writes_us if rt.may_write else rt.view.snapshot_ts
+    has_role = bool(rt.context.function_role)
     unfrozen = previous.unfrozen if previous else None
     if snapshot is None and position is not None and is_first:
         frozen = freeze_order(rt, source)
-        unfrozen = source if frozen is not source and guards_access(rt, rt.context) else None
+        unfrozen = source if frozen is not source and has_role else None
         source = frozen
     copied = previous.copied if previous else copied_collections(rt, source)
-    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, unfrozen)
-    return Cursor(text, begins_now=snapshot is None)
+    is_signed = (
+        has_role and snapshot is None and rt.view.feature_level() >= SIGNATURES_FEATURE_LEVEL
+    )
+    is_authentic = is_signed
+    if previous and previous.unfrozen:
+        is_authentic = previous.is_authentic and snapshot == previous.snapshot
+    guard = _Guard(unfrozen, is_authentic, is_signed)
+    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, guard)
+    time_key = time_signatures.key_of(rt.context.cursor_key, text) if is_signed else b""
+    return Cursor(text, begins_now=snapshot is None, time_key=time_key)
 
 
 def encode_event_source(rt: Runtime, source: EventSource) -> str:
@@ -190,24 +216,26 @@ def _encrypt_token(
     position: Any,
     source: SetValue,
     copied: Sequence[int] = (),
-    unfrozen: SetValue | None = None,
+    guard: _Guard = _NO_GUARD,
 ) -> str:
     context = rt.context
     issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
     charge_value(rt, [position, source], with_code=True)
-    if unfrozen is not None:
-        charge_value(rt, unfrozen, with_code=True)
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
-    guards = [] if unfrozen is None else [_encode(rt, unfrozen)]
-    computed = computed_fields_in(rt, [place, tree] if kind == "events" else ["[", tree, *guards])
+    code = [place, tree] if kind == "events" else tree
+    if guard.unfrozen is not None:
+        charge_value(rt, guard.unfrozen, with_code=True)
+        guard = guard._replace(unfrozen=_encode(rt, guard.unfrozen))
+        code = ["[", tree, guard.unfrozen]
+    computed = computed_fields_in(rt, code)
     digest = order_digest(rt, tree) if kind == "page" else b""
     watches_documents = (
         kind == "events"
         and _is_filtered_index(source)
         and rt.view.feature_level() >= FILTERS_FEATURE_LEVEL
     )
-    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied], *guards]
+    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied], *guard]
     while extras and not extras[-1]:
         extras.pop()
     body = encode_value(
@@ -231,6 +259,13 @@ def _cipher(key: bytes) -> AESSIV:
     return AESSIV(key)
 
 
+def _decrypt(rt: Runtime, token: str) -> bytes:
+    try:
+        return _cipher(rt.context.cursor_key).decrypt(base64.b64decode(token, validate=True), None)
+    except binascii.Error, ValueError, InvalidTag:
+        raise invalid_cursor() from None
+
+
 def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     """Return the contents of a cursor. Raises `invalid_cursor`.
 
@@ -242,15 +277,12 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     if len(text) > TOKEN_CHARS_MAX:
         raise invalid_cursor()
     rt.charge(len(text) >> 5)
-    token, _, time_suffix = text.partition(".")
-    time = parse_time(time_suffix)
-    if time_suffix and (time is None or time.micros < 0):
+    token, _, suffix = text.partition(".")
+    time_text, _, signature = suffix.partition(time_signatures.SEPARATOR)
+    time = parse_time(time_text)
+    if suffix and (time is None or time.micros < 0):
         raise invalid_cursor()
-    try:
-        raw = base64.b64decode(token, validate=True)
-        body = _cipher(rt.context.cursor_key).decrypt(raw, None)
-    except binascii.Error, ValueError, InvalidTag:
-        raise invalid_cursor() from None
+    body = _decrypt(rt, token)
     try:
         decoded: Any = decode_value(body)
         version, token_kind, scope, incarnation, issuer, issued_us, *page = decoded
@@ -263,7 +295,13 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         VERSION, kind, rt.schema.scope, rt.context.incarnation,
     ):  # fmt: skip
         raise invalid_cursor()
+    unfrozen, is_authentic, is_signed = _Guard(*flags[5:8])
+    if is_signed and time is not None:
+        key = time_signatures.key_of(rt.context.cursor_key, token)
+        if not time_signatures.is_signed(key, time_text, signature):
+            raise invalid_cursor()
     if time is not None:
+        unfrozen = resolved(unfrozen, time)
         position = resolved(position, time)
         tree = resolved(tree, time)
         if kind == "events" or (flags[:1] == [True] and _may_be_commit(rt, issued_us, time.micros)):
@@ -277,7 +315,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
     position = decoder.decode(position)
-    unfrozen = decoder.decode(resolved(flags[5], time) if time else flags[5]) if flags[5:] else None
+    unfrozen = decoder.decode(unfrozen)
     watched = [tuple(path) for path in position] if kind == "events" else []
     if issued_us < rt.schema.last_migration_us:
         check_migrations(rt, issued_us, decoder.code, watched)
@@ -297,6 +335,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         any(flags[3:4]),
         flags[4] if flags[4:] else (),
         unfrozen,
+        is_authentic and snapshot is not None,
     )
 
 
@@ -338,6 +377,14 @@ def _is_same_caller(rt: Runtime, held: Privileges, ts: int) -> bool:
 
 
 # ---------------------------------------------------------------- values
+
+
+def are_same(rt: Runtime, left: Any, right: Any) -> bool:
+    """Like `structurally_equal`, but functions with the same text and captured values match."""
+    if structurally_equal(rt, left, right):
+        return True
+    charge_value(rt, [left, right], with_code=True)
+    return bool(_encode(rt, left) == _encode(rt, right))
 
 
 def _encode(rt: Runtime, value: Any) -> Any:

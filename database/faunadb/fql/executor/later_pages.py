@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.consumers import read_all
-from faunadb.fql.executor.cursors import DecodedCursor, encode_cursor, page_time
+from faunadb.fql.executor.cursors import DecodedCursor, are_same, encode_cursor, page_time
 from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.member_access import is_null
 from faunadb.fql.executor.pages import Page, page
@@ -41,9 +41,11 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
     _check_index_privileges(rt, source)
     time = page_time(rt, cursor.snapshot, cursor.privileges)
     if time is None:
-        _check_frozen(rt, cursor, size)
+        if not cursor.is_authentic or cursor.snapshot != rt.view.snapshot_ts:
+            _check_frozen(rt, cursor, size)
         return page_object(rt, source, size, cursor)
-    time.run(rt, _check_frozen, rt, cursor, size)
+    if not cursor.is_authentic:
+        time.run(rt, _check_frozen, rt, cursor, size)
     if rt.may_write:
         rt.pages = rt.pages or PageDocuments(are_current=False)
         for coll in cursor.copied:
@@ -77,8 +79,8 @@ def _page_at(
 
 
 def _check_frozen(rt: Runtime, cursor: DecodedCursor, size: int) -> None:
-    """Test the frozen elements of a page at its time, which the caller can change."""
-    if cursor.unfrozen is not None:
+    """Test the frozen elements of a page that is read at another time than the first."""
+    if cursor.unfrozen is not None and guards_access(rt, rt.context):
         items, _ = page(rt, _unprojected(cursor.source), size, cursor.position)
         if items := _existing(rt, items):
             _check_members(rt, cursor, items)
@@ -97,13 +99,17 @@ def _unprojected(source: SetValue) -> SetValue:
 def _check_members(rt: Runtime, cursor: DecodedCursor, items: list[Any]) -> None:
     """Raise `outdated_page` unless the cursor's set, without its projections, still has `items`."""
     source = _unprojected(cursor.unfrozen or cursor.source)
-    missing = {hash_key(rt, item) for item in items}
+    missing: dict[Any, list[Any]] = {}
+    for item in items:
+        missing.setdefault(hash_key(rt, item), []).append(item)
     # The position in a sorted set is an offset, which the loss of earlier elements makes too large.
     starts = (None,) if cursor.unfrozen else (cursor.position, None)
     found = (item for after in starts for item, _ in source.elements(rt, after))
     for item in found:
         rt.charge(1)
-        missing.discard(hash_key(rt, item))
+        alike = missing.pop(key := hash_key(rt, item), ())  # All sets of a kind have one key.
+        if others := [one for one in alike if not are_same(rt, one, item)]:
+            missing[key] = others
         if not missing:
             return
     raise outdated_guarded_page()

@@ -228,4 +228,4 @@ def _set(rt: Runtime, source: SetValue, set_depth: int, *, in_document: bool) ->
 
 
 def _token(cursor: Cursor) -> TokenResult:
-    return TokenResult(cursor.text, begins_now=cursor.begins_now)
+    return TokenResult(cursor.text, cursor.begins_now, cursor.time_key)

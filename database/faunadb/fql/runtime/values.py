@@ -165,10 +165,10 @@ class Cursor:
     it is known (see `TokenResult`).
     """
 
-    __slots__ = ("begins_now", "text")
+    __slots__ = ("begins_now", "text", "time_key")
 
-    def __init__(self, text: str, *, begins_now: bool = False) -> None:
-        self.text, self.begins_now = text, begins_now
+    def __init__(self, text: str, *, begins_now: bool = False, time_key: bytes = b"") -> None:
+        self.text, self.begins_now, self.time_key = text, begins_now, time_key
 
     def __eq__(self, other: object) -> bool:
         return type(other) is Cursor and other.text == self.text

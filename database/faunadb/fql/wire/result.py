@@ -44,10 +44,12 @@ class TokenResult(msgspec.Struct, frozen=True):
     """A pagination cursor or an event source token.
 
     If `begins_now` is true, the time of the current transaction is appended once it is known.
+    With a `time_key`, its signature follows (`time_signatures.py`).
     """
 
     text: str
     begins_now: bool = False
+    time_key: bytes = b""
 
 
 class PageResult(msgspec.Struct, frozen=True):

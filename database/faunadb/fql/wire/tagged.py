@@ -25,6 +25,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.syntax.lexer import as_float
+from faunadb.fql.wire import time_signatures
 from faunadb.fql.wire.decorated import NON_FINITE_DOUBLES, decorate
 from faunadb.fql.wire.result import (
     DocumentResult,
@@ -331,7 +332,9 @@ def fill_transaction_time(response: bytes, ts: int) -> bytes:
     """Replace each `TIME_SENTINEL` with the formatted time `ts` (microseconds)."""
     if 0 not in response:  # Only a sentinel has a NUL, and the search for one byte is much faster.
         return response
-    return response.replace(TIME_SENTINEL, format_nanos(ts * 1000).encode())
+    time = format_nanos(ts * 1000).encode()
+    response = response.replace(TIME_SENTINEL, time)
+    return time_signatures.sign_times(response, time) if 0 in response else response
 
 
 _NESTED_MODULES = {"Collection.Deleted": "Deleted", "FQL.Schema": "Schema"}
@@ -405,7 +408,8 @@ def _tagged_reference(ref: ReferenceResult) -> dict[str, Any]:
 def _token(token: TokenResult) -> Any:
     if not token.begins_now:
         return token.text
-    return msgspec.Raw(b'"' + token.text.encode() + b"." + TIME_SENTINEL + b'"')
+    suffix = b"." + TIME_SENTINEL + time_signatures.placeholder(token.time_key)
+    return msgspec.Raw(b'"' + token.text.encode() + suffix + b'"')
 
 
 def _page(page: PageResult, encode: Callable[[Any], Any]) -> dict[str, Any]:

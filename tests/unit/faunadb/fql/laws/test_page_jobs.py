@@ -215,6 +215,7 @@ STEPS = [
 ]
 TOKEN = "Token.create({ document: User.create({}) })"
 OWN = "Order.where(.account.owner == 'ada')"
+ACCOUNTS = "Account.byOwner('ada').order(.id)"
 FILTERS = [
     OWN,
     "Order.where(.owner == 'ada').order(.id).take(9)",
@@ -271,37 +272,101 @@ def test_job_in_a_function_can_empty_its_set(source, role):
     assert store.data("Order.all().count()") == 0
 
 
-# The time after a cursor's dot is not authenticated.
-SUFFIXES = {
-    "kept": "",
-    "removed": '""',
-    "later": '".#{Time.now()}"',
-    "future": '".2999-01-01T00:00:00Z"',
-}
-
-
-def with_suffix(store, cursor, name):
-    return cursor.partition(".")[0] + store.data(SUFFIXES[name]) if SUFFIXES[name] else cursor
+def without_time(cursor):
+    """Return a cursor as a query stores it, or as the decorated format shows it."""
+    return cursor.partition(".")[0]
 
 
 @pytest.mark.parametrize("steps", ["o.credit", "o.update({ paid: true }).credit"])
-@pytest.mark.parametrize("suffix", SUFFIXES)
+@pytest.mark.parametrize("form", [str, without_time])
 @pytest.mark.parametrize("owner", ["ada", "bob"])
-def test_changed_time_of_a_cursor_shows_only_what_the_filter_accepts(owner, suffix, steps):
+def test_cursor_of_a_query_that_wrote_shows_only_what_the_filter_accepts(owner, form, steps):
     for source in FILTERS:
         store, secret, cursor = shop_with(f"{{ Line.create({{}}); {source} }}", steps, TOKEN)
         store.data(f"Account(1).update({{ owner: '{owner}', balance: 500 }})")
-        cursor = with_suffix(store, cursor, suffix)
-        store.data("Line.create({})")
 
-        found = store.query("job(c)", secret, c=cursor)["data"]
+        found = store.query("job(c)", secret, c=form(cursor))["data"]
 
-        if owner == "ada":
-            assert found == [0 if (suffix, steps) == ("kept", "o.credit") else 500] * 2, source
-        elif type(found) is list:
-            assert 500 not in found, source
+        if (form, steps) == (str, "o.credit"):
+            assert found == [0, 0], source
+        elif owner == "ada":
+            assert found == [500, 500], source
         else:
-            assert found["code"] == "outdated_page", source
+            assert found == [] or found["code"] == "outdated_page", source
+
+
+@pytest.mark.parametrize(
+    "suffix", ["{time}", "{time}~é", "2999-01-01T00:00:00Z~{signature}", "{of_another}"]
+)
+def test_time_of_a_function_cannot_be_changed(suffix):
+    store, secret, cursor = shop_with(f"{{ Line.create({{}}); {OWN} }}", "o.credit", TOKEN)
+    time, signature = cursor.partition(".")[2].split("~")
+    of_another = store.data("job(null)", secret).partition(".")[2]
+    suffix = suffix.format(time=time, signature=signature, of_another=of_another)
+
+    assert store.error("job(c)", secret, c=f"{without_time(cursor)}.{suffix}") == "invalid_cursor"
+
+
+def test_time_has_no_signature_while_an_earlier_member_may_resume_the_cursor():
+    store = EngineStore(typechecked=False, feature_level=3)
+    shop = SHOP.replace("SOURCE", f"{{ Line.create({{}}); {OWN}.order(.id) }}")
+    push(store, shop.replace("STEPS", "o.credit").replace("ROLE", "server"))
+    store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
+    store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
+    secret = store.data(f"{TOKEN}.secret")
+    cursor = store.data("job(null)", secret)
+    store.data("Account(1).update({ owner: 'bob', balance: 500 })")
+    later = store.data('"#{c}.#{Time.now()}"', c=without_time(cursor))
+
+    assert "~" not in cursor
+    assert store.data("job(c)", secret, c=cursor) == [0, 0]
+    assert store.error("job(c)", secret, c=later) == "outdated_page"
+
+
+@pytest.mark.parametrize(
+    "afterwards",
+    ["Order.create({ id: 0, account: Account(1) })", "Account(1).update({ owner: 'nobody' })"],
+)
+def test_frozen_pages_are_those_of_the_set_when_it_was_read(afterwards):
+    page = f"{OWN}.order(.id).take(3).paginate(1)"
+    first = f"{{ Line.create({{}}); let page = {page}; {afterwards}; page }}"
+    shop = SHOP.replace("(SOURCE).paginate(2)", f"({first})").replace("ROLE", "server")
+    store = store_with(shop.replace(".data.map(o => { STEPS })", " { ids: .data.map(.id), after }"))
+    store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
+    store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
+    secret = store.data(f"{TOKEN}.secret")
+
+    second = store.data("job(c)", secret, c=store.data("job(null)", secret))
+    third = store.data("job(c)", secret, c=second["after"])
+
+    assert (second["ids"], third["ids"]) == (["2"], ["3"])
+
+
+@pytest.mark.parametrize(
+    ("issuer", "source", "steps"),
+    [
+        (TOKEN, f"{ACCOUNTS}.map(a => Order.where(.account == a)).take(9)", "o.first().credit"),
+        (
+            TOKEN,
+            f"{ACCOUNTS}.map(a => [Order.where(.account == a)]).take(9)",
+            "o[0].first().credit",
+        ),
+        ("Key.create({ role: 'admin' })", f"{OWN}.order(.id)", "o.credit"),
+    ],
+)
+def test_frozen_page_fails_if_one_of_its_elements_has_left_the_set(issuer, source, steps):
+    shop = SHOP.replace("SOURCE", f"{{ Line.create({{}}); {source} }}").replace("STEPS", steps)
+    store = store_with(shop.replace("ROLE", "server"))
+    store.data("""[1, 2, 3, 4].forEach(id => Order.create({
+      id: id, account: Account.create({ id: id, owner: 'ada', balance: 0 })
+    }))""")
+    cursor = without_time(store.data("job(null)", store.data(f"{issuer}.secret")))
+    secret = store.data(f"{TOKEN}.secret")
+    assert store.data("job(c)", secret, c=cursor) == [0, 0]
+
+    store.data("Account(3).update({ owner: 'bob', balance: 500 })")
+
+    assert store.error("job(c)", secret, c=cursor) == "outdated_page"
 
 
 @pytest.mark.parametrize(
@@ -329,8 +394,8 @@ def test_frozen_cursor_ends_when_a_field_of_its_filter_is_gone(before, after):
     assert store.error("job(c)", secret, c=cursor) == "invalid_cursor"
 
 
-@pytest.mark.parametrize("suffix", ["kept", "removed"])
-def test_filter_of_a_function_is_tested_for_every_later_page(suffix):
+@pytest.mark.parametrize("form", [str, without_time])
+def test_filter_of_a_function_is_tested_for_every_later_page(form):
     source = f"{{ Line.create({{}}); {OWN}.order(.n, .id) }}"
     skip = "Set.paginate(cursor).after"
     store = store_with(
@@ -342,8 +407,7 @@ def test_filter_of_a_function_is_tested_for_every_later_page(suffix):
     store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
     store.data("[1, 2, 3].forEach(id => Order.create({ id: id, account: Account(1) }))")
     secret = store.data(f"{TOKEN}.secret")
-    second = with_suffix(store, store.data("job(null)", secret), suffix)
-    third = store.data("job(c)", secret, c=second)
+    third = store.data("job(c)", secret, c=form(store.data("job(null)", secret)))
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
     assert store.error("job(c)", secret, c=third) == "outdated_page"
