@@ -135,7 +135,7 @@ class DecodedCursor(NamedTuple):
 
 
 class _Guard(NamedTuple):
-    """The end of the body. If it `is_signed`, it `is_authentic` only with its signed time."""
+    """The end of the body. If it `is_signed`, any time after the dot needs a signature."""
 
     unfrozen: Any = None
     is_authentic: bool = False
@@ -180,16 +180,16 @@ def encode_cursor(
         unfrozen = source if frozen is not source and has_role else None
         source = frozen
     copied = previous.copied if previous else copied_collections(rt, source)
-    is_signed = (
-        has_role and snapshot is None and rt.view.feature_level() >= SIGNATURES_FEATURE_LEVEL
-    )
+    is_signed = has_role and rt.view.feature_level() >= SIGNATURES_FEATURE_LEVEL
     is_authentic = is_signed
     if previous and previous.unfrozen:
         is_authentic = previous.is_authentic and snapshot == previous.snapshot
     guard = _Guard(unfrozen, is_authentic, is_signed)
     text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, guard)
+    if snapshot is not None:
+        return Cursor(text)
     time_key = time_signatures.key_of(rt.context.cursor_key, text) if is_signed else b""
-    return Cursor(text, begins_now=snapshot is None, time_key=time_key)
+    return Cursor(text, begins_now=True, time_key=time_key)
 
 
 def encode_event_source(rt: Runtime, source: EventSource) -> str:

@@ -307,6 +307,19 @@ def test_time_of_a_function_cannot_be_changed(suffix):
     assert store.error("job(c)", secret, c=f"{without_time(cursor)}.{suffix}") == "invalid_cursor"
 
 
+@pytest.mark.parametrize("now", ["TransactionTime()", "Line.create({}).ts"])
+def test_no_time_can_be_appended_to_a_later_cursor_of_a_function(now):
+    source = f"{{ let now = {now}; Order.all().map(o => now) }}"
+    shop = SHOP.replace("(SOURCE).paginate(2)", f"({source}).paginate(1)").replace("ROLE", "server")
+    store = store_with(shop.replace(".data.map(o => { STEPS })", ".after"))
+    store.data("[1, 2, 3].forEach(id => Order.create({ id: id }))")
+    secret = store.data(f"{TOKEN}.secret")
+    second = without_time(store.data("job(null)", secret))
+
+    for cursor in (second, store.data("job(c)", secret, c=second)):
+        assert store.error("job(c)", secret, c=f"{cursor}.2999-01-01T00:00:00Z") == "invalid_cursor"
+
+
 def test_time_has_no_signature_while_an_earlier_member_may_resume_the_cursor():
     store = EngineStore(typechecked=False, feature_level=3)
     shop = SHOP.replace("SOURCE", f"{{ Line.create({{}}); {OWN}.order(.id) }}")
