@@ -72,6 +72,7 @@ class ZonedEnvironment(ClusterEnvironment):
     stuck: set[int] = field(default_factory=set)  # members with data that have found no node
     tolerance_min: int = 99  # of the writes so far; -1 if one of them has stopped the cluster
     transfers: int = 0
+    is_hostile: bool = True  # Otherwise, the scheduler prefers the zone with the fewest members.
 
     # -- Observations --------------------------------------------------------------------------
 
@@ -277,7 +278,8 @@ class ZonedEnvironment(ClusterEnvironment):
         labels = {each["metadata"]["name"]: each["metadata"]["labels"] for each in nodes}
         crowding = Counter(labels[each["spec"]["nodeName"]].get(ZONE) for each in running)
         self.rng.shuffle(feasible)
-        chosen = max(feasible, key=lambda each: crowding[each["metadata"]["labels"].get(ZONE)])
+        best = max if self.is_hostile else min
+        chosen = best(feasible, key=lambda each: crowding[each["metadata"]["labels"].get(ZONE)])
         pod["spec"]["nodeName"] = chosen["metadata"]["name"]
         if volume is None:
             claim["volumeName"] = self._provision(claim["storageClassName"], chosen)

@@ -73,6 +73,8 @@ def test_operator_does_what_was_predicted(seed: int) -> None:
         change = random_change(env, rng)
         forecast = predicted(ZonedKubectl(env), **change)
         before, env = env, env.copy()
+        # Without a leader, the zones are the scheduler's choice, and a prediction assumes a spread.
+        env.is_hostile = not before.spec.get("hibernated")
         env.edit(**change)
         env.settle()
 
