@@ -3,7 +3,8 @@
 1. A restore to a time that the status lists, and has checked since the last damage, gives the state
    that the cluster had at that time.
 2. If such a status is Recoverable, the promised recovery point can be restored.
-3. After the faults end, the cluster becomes recoverable without help.
+3. After the faults end, the cluster becomes recoverable without help. Only if archiving is off must
+   a user delete a read point that fails authentication, which the status then names.
 
 Damage counts as checked as docs/reference/backups.md describes it: a missing or truncated object
 after the next check, a changed segment after all segments were read again, and a changed part of a
@@ -24,6 +25,7 @@ from fauna_operator.controllers.archive.reconciler import POLL_S
 from fauna_operator.model.backups import KIND
 from fauna_operator.model.objects import Manifest
 from faunadb.backup.archive.archiver import READY_LAG_S
+from faunadb.backup.archive_format import READ_POINT
 from faunadb.backup.manifest import MANIFEST
 from faunadb.backup.monitor.checker import INTERVAL_S, REPEATED_READS_MAX
 from faunadb.backup.replay import parse_time
@@ -173,6 +175,13 @@ class Events:
         world.recreate(found.get("source"))  # otherwise, the user chooses to start empty
         return str(found)
 
+    def delete_refused_read_point(self) -> None:
+        """Follow the status's advice if no archiver will write the read point again."""
+        message = self._world.condition("Recoverable").get("message", "")
+        key, _, _ = message.partition(" failed authentication;")
+        if key.endswith(READ_POINT) and not self._world.spec["backup"]["archive"]["enabled"]:
+            self._world.store.data.pop(key, None)
+
     def _victim(self) -> str:
         """Return the key of an object that is about to be damaged, or "" if there is none."""
         self._damaged()
@@ -292,6 +301,7 @@ def test_what_the_status_lists_can_be_restored(
         while loop.time() < ended_s + 2 * READY_LAG_S or not is_recoverable(world):
             assert loop.time() < ended_s + BACKOFF_S_MAX + 600, world.status
             world.advance(2 * POLL_S)
+            events.delete_refused_read_point()
         check_listed_times(world, random)
         check_promised_point(world)
     finally:
