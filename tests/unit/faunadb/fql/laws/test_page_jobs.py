@@ -292,7 +292,9 @@ def test_cursor_of_a_query_that_wrote_shows_only_what_the_filter_accepts(owner, 
         elif owner == "ada":
             assert found == [500, 500], source
         else:
-            assert found == [] or found["code"] == "outdated_page", source
+            assert (found["code"] if type(found) is dict else found) in ([], "outdated_page"), (
+                source
+            )
 
 
 @pytest.mark.parametrize(
