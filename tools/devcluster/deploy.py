@@ -88,8 +88,9 @@ def manifest(cluster: Cluster, example: str = "orders", *, name: str = "", **spe
     It requests less than the example, because all nodes share this machine.
     """
     repository, _, tag = cluster.images["faunadb"].rpartition(":")
-    given = cast("Json", spec.pop("resources", {}))
-    resources = {**given, "requests": REQUESTS | given.get("requests", {})}
+    resources = cast("Json | None", spec.pop("resources", {}))
+    if resources is not None:  # None selects the operator's defaults.
+        resources = {**resources, "requests": REQUESTS | resources.get("requests", {})}
     patch = {
         "spec": {"image": {"repository": repository, "tag": tag}, "resources": resources, **spec}
     }
