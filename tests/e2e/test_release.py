@@ -10,6 +10,7 @@ import json
 import os
 import re
 import shutil
+import sys
 import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -113,7 +114,12 @@ def workstation(files: Path, tmp_path_factory: pytest.TempPathFactory) -> Workst
     install_missing(PACKAGES)
     ensure(KUBERNETES)
     home = tmp_path_factory.mktemp("home")
-    programs = {"node": shutil.which("node"), "npm": shutil.which("npm"), "helm": ensure(HELM)}
+    programs = {
+        "python3": Path(sys.executable).resolve(),  # outside the virtual environment
+        "node": shutil.which("node"),
+        "npm": shutil.which("npm"),
+        "helm": ensure(HELM),
+    }
     (home / "bin").mkdir()
     (home / "bin/kubectl").symlink_to(KUBERNETES.folder / "kubectl")
     for name, path in programs.items():
