@@ -212,8 +212,9 @@ def test_every_package_reports_the_version(workstation: Workstation, command: st
 
 def test_python_environment_has_only_the_installed_code(workstation: Workstation) -> None:
     paths = workstation.run("python -c 'import sys; print(*sys.path)'").split()
+    allowed = str(Path(sys.base_prefix).resolve()), str(workstation.home)
 
-    assert [] == [each for each in paths if not each.startswith(("/usr/", str(workstation.home)))]
+    assert [] == [each for each in paths if not each.startswith(allowed)]
 
 
 def test_installed_server_serves_both_clients_and_the_console(
