@@ -26,7 +26,7 @@ MUTATIONS = (
         file=SETS,
         old="source=self.source.reverse(), backward=not self.backward)",
         new="source=self.source.reverse(), backward=True)",
-        test=LIST,
+        test=f"{LIST}[1]",
     ),
     Mutation(
         name="forEach meets the documents that it has moved",
