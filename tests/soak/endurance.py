@@ -24,12 +24,14 @@ from devcluster.paths import run_folder
 from devcluster.progress import say
 from kind_test_helpers.faults import Faults
 from kind_test_helpers.fixture import shared_cluster
+from soak import pace
 from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
 from soak.counters import describe_increase, read_counters
 from soak.mix import Mix, faunadb
 from soak.samples import MIB
 from support.e2e.backups import TIMEOUT_S, BackupEnv, backup_env, take_retained_backup
 from support.e2e.services import member_metrics
+from support.process.cluster import PROGRAM
 
 INTERVALS_MIN = 12  # A short run has intervals of less than a minute.
 CHILD = "--database=workload"
@@ -80,22 +82,6 @@ def check_archive(env: BackupEnv) -> None:
     env.await_condition("Recoverable", "Archiving")
 
 
-def calibration_ms() -> float:
-    """Return the CPU time of a fixed amount of work that allocates and hashes, as queries do."""
-    began_s = time.thread_time()
-    sorted({str(number): number / 2 for number in range(10_000)})
-    return 1000 * (time.thread_time() - began_s)
-
-
-def calibrate_until(is_done: Callable[[], bool]) -> float:
-    """Return the mean of `calibration_ms`, which is sampled twice a second until `is_done`."""
-    timings = [calibration_ms()]
-    while not is_done():
-        time.sleep(0.5)
-        timings.append(calibration_ms())
-    return mean(timings)
-
-
 def metric_totals(page: str) -> dict[str, float]:
     families = text_string_to_metric_families(page)
     return {family.name: sum(each.value for each in family.samples) for family in families}
@@ -138,7 +124,7 @@ def await_usage(site: Database) -> Usage:
 
 def sample_interval(site: Database, mix: Mix, previous: Sample) -> Sample:
     """Time the calibration loop until the next interval ends, and print that interval."""
-    calibration = calibrate_until(lambda: len(mix.intervals()) > previous.number)
+    calibration = pace.calibrate_until(lambda: len(mix.intervals()) > previous.number)
     intervals = mix.intervals()
     rates, failed = zip(*intervals[previous.number :], strict=True)
     usage = await_usage(site)
@@ -155,8 +141,8 @@ def sample_interval(site: Database, mix: Mix, previous: Sample) -> Sample:
     return sample
 
 
-def measure_capacity(site: Database, folder: Path) -> float:
-    """Return the transactions per second after a warm-up, and print the machine's speed.
+def measure_capacity(site: Database, folder: Path) -> tuple[float, float]:
+    """Return the transactions per second after a warm-up, and the calibration loop's time.
 
     The child database stays, because removing it would add to the CPU time of the main run.
     """
@@ -164,12 +150,12 @@ def measure_capacity(site: Database, folder: Path) -> float:
     command = ("workload", "run", "--no-discover", "--output=json", *options)
     with ThreadPoolExecutor(1) as pool:
         load = pool.submit(faunadb, site, *command)
-        calibration = calibrate_until(load.done)
+        calibration = pace.calibrate_until(load.done)
     (folder / "capacity.json").write_text(load.result())
     intervals = json.loads(load.result())["intervals"]
     capacity = float(mean(each["completed_per_s"] for each in intervals[1:]))
     say(f"capacity: {capacity:.0f} transactions per second  calibration {calibration:.2f} ms")
-    return capacity
+    return capacity, calibration
 
 
 def endure(env: BackupEnv, folder: Path, minutes: int, rate: int | None) -> Iterator[Verdict]:
@@ -177,11 +163,15 @@ def endure(env: BackupEnv, folder: Path, minutes: int, rate: int | None) -> Iter
     site, count = env.database, max(minutes, INTERVALS_MIN)
     env.archive(enabled=True)
     first = await_usage(site)
-    rate = rate or max(1, round(measure_capacity(site, folder) / 2))
+    program: tuple[str, ...] = PROGRAM
+    if not rate:
+        capacity, calibration = measure_capacity(site, folder)
+        rate, program = max(1, round(capacity / 2)), pace.program(calibration)
+    options = f"--rate={rate}", f"--interval={60 * minutes // count}s"
     say(f"endurance: {rate} transactions per second for {minutes} minutes, saved in {folder}")
     with (
         ThreadPoolExecutor(1) as maintenance,
-        Mix(folder / "workload", f"--rate={rate}", f"--interval={60 * minutes // count}s") as mix,
+        Mix(folder / "workload", *options, program=program) as mix,
     ):
         mix.start(site)
         samples, pending, steps = [Sample(0, await_usage(site))], dict(MAINTENANCE), []

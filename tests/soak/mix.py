@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
@@ -14,10 +15,10 @@ from support.process.cluster import DIE_WITH_PARENT, PROGRAM
 COMMAND_S_MAX = 1800.0  # An index build and the checks read all orders of a long run.
 
 
-def command_line(site: Database, *arguments: str) -> list[str]:
+def command_line(site: Database, *arguments: str, program: Sequence[str] = PROGRAM) -> list[str]:
     """Return a `faunadb` command that connects to `site` with the root secret."""
     return [
-        *(*DIE_WITH_PARENT, *PROGRAM, *arguments),
+        *(*DIE_WITH_PARENT, *program, *arguments),
         f"--endpoint={site.endpoint()}",
         f"--secret={site.secret()}",
         f"--ca-file={site.ca_file()}",
@@ -35,7 +36,8 @@ class Mix:
     It can be started again once it has finished. Leaving the context kills it.
     """
 
-    def __init__(self, stem: Path, *options: str) -> None:
+    def __init__(self, stem: Path, *options: str, program: Sequence[str] = PROGRAM) -> None:
+        self._program = program
         self._log, self._report = stem.with_suffix(".log"), stem.with_suffix(".json")
         self._options = ("--duration=24h", "--no-discover", "--output=json", *options)
         self._process: subprocess.Popen[bytes] | None = None
@@ -50,7 +52,9 @@ class Mix:
 
     def start(self, site: Database) -> None:
         """Load any missing data, and return when the transactions begin."""
-        command = command_line(site, "workload", "run", "mix", *self._options)
+        command = command_line(
+            site, "workload", "run", "mix", *self._options, program=self._program
+        )
         with self._log.open("w") as log, self._report.open("w") as report:
             self._process = subprocess.Popen(command, stdout=report, stderr=log)
         wait_for("the workload", lambda: "DONE/S" in self._progress(), seconds_max=COMMAND_S_MAX)

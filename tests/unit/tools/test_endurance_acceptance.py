@@ -9,6 +9,7 @@ import pytest
 from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
 from soak.counters import describe_increase, read_counters
 from soak.mix import Mix
+from soak.pace import RECENT, Pace
 
 USAGE = Usage(0, 0, {"orders-1": "a"}, cpu_s=0, memory_mib=[100], failures=[0, 0], term=1)
 
@@ -78,3 +79,13 @@ def test_reasons_belong_to_the_row_above_them(tmp_path: Any) -> None:
     mix._progress = lambda: "TIME\n1s\n  1 first\n2s\n3s\n  2 third\n"
 
     assert [["  1 first"], [], ["  2 third"]] == [mix.reasons(n, n + 1) for n in range(3)]
+
+
+@pytest.mark.parametrize(("timing_ms", "expected"), [(4, 100), (8, 50), (2, 200)])
+def test_offered_rate_follows_the_speed_of_the_machine(timing_ms, expected):
+    pace = Pace(reference_ms=4)
+    arrivals = pace.random("seed")
+    for _ in range(RECENT):
+        pace.record(timing_ms)
+    gaps = [arrivals.expovariate(100) for _ in range(10_000)]
+    assert len(gaps) / sum(gaps) == pytest.approx(expected, rel=0.03)
