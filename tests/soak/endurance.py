@@ -29,6 +29,7 @@ from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, ju
 from soak.counters import describe_increase, read_counters
 from soak.mix import Mix, faunadb
 from soak.samples import MIB
+from soak.workers import start_workers
 from support.e2e.backups import TIMEOUT_S, BackupEnv, backup_env, take_retained_backup
 from support.e2e.services import member_metrics
 from support.process.cluster import PROGRAM
@@ -163,6 +164,7 @@ def endure(env: BackupEnv, folder: Path, minutes: int, rate: int | None) -> Iter
     site, count = env.database, max(minutes, INTERVALS_MIN)
     env.archive(enabled=True)
     first = await_usage(site)
+    start_workers(site)
     program: tuple[str, ...] = PROGRAM
     if not rate:
         capacity, calibration = measure_capacity(site, folder)
