@@ -1,8 +1,8 @@
 """The CPU time of the programs that run beside a benchmark.
 
 The load average cannot show it, because the benchmark itself keeps every core busy. Kernel threads
-do not count, because they do the benchmark's disk and network work. Neither does the time that a
-hypervisor takes from a virtual machine, which its user cannot prevent.
+do not count, because they do the benchmark's disk and network work. The time that a hypervisor
+takes from a virtual machine does count, because it distorts the results in the same way.
 """
 
 import os
@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 
 KERNEL_THREAD = 0x00200000  # PF_KTHREAD, in the flags of /proc/PID/stat
+STAT = Path("/proc/stat")
+STEAL_COLUMN = 8
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,11 @@ def others_cpu_s(table: Mapping[int, Process], benchmark: int) -> float:
     )
 
 
+def stolen_s() -> float:
+    """Return the time that a hypervisor has taken from all cores since the machine started."""
+    return int(STAT.read_text().split()[STEAL_COLUMN]) / os.sysconf("SC_CLK_TCK")
+
+
 @contextmanager
 def recording_other_load(
     row: dict[str, Any], daemons: Callable[[], Iterable[int]] = tuple
@@ -72,7 +79,7 @@ def recording_other_load(
         table = processes()
         for pid in daemons():
             table.pop(pid, None)
-        return others_cpu_s(table, os.getpid())
+        return others_cpu_s(table, os.getpid()) + stolen_s()
 
     start_s, before_s = time.monotonic(), total_s()
     yield

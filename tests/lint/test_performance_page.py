@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from statistics import fmean
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
@@ -224,6 +224,21 @@ def test_load_excludes_the_benchmark_and_the_orphans_of_its_servers() -> None:
     }
 
     assert 1 + 2 + 4 + 8 == other_load.others_cpu_s(table, benchmark)
+
+
+@pytest.mark.usefixtures("report")
+def test_load_includes_the_time_that_a_hypervisor_takes(tmp_path, monkeypatch):
+    other_load = importlib.import_module("bench.compare.other_load")
+    stat, row = tmp_path / "stat", {}
+    monkeypatch.setattr(other_load, "STAT", stat)
+    monkeypatch.setattr(other_load, "processes", dict)
+    monkeypatch.setattr(other_load, "time", SimpleNamespace(monotonic=iter([0, 10]).__next__))
+
+    stat.write_text("cpu  1 1 1 1 1 1 1 300 1 1\ncpu0 1 1 1 1 1 1 1 1 1 1\n")
+    with other_load.recording_other_load(row):
+        stat.write_text("cpu  9 9 9 9 9 9 9 800 9 9\ncpu0 9 9 9 9 9 9 9 9 9 9\n")
+
+    assert {"other_cores": 0.5} == row
 
 
 @pytest.mark.parametrize(
