@@ -1,4 +1,4 @@
-"""The members' counts of refusals, jobs and reservations, which explain a slow interval."""
+"""The members' metrics, and the counts among them that explain a slow interval."""
 
 import re
 from collections import Counter
@@ -11,6 +11,12 @@ WORK = {
     "faunadb_reservations_total": "reservations",
 }
 _REFUSALS = re.compile(r"faunadb_(\w+_(?:refusals|refused|exceeded)|requests_over_\w+)_total")
+
+
+def metric_totals(page: str) -> dict[str, float]:
+    """Return each metric of one page, summed over its labels."""
+    families = text_string_to_metric_families(page)
+    return {family.name: sum(each.value for each in family.samples) for family in families}
 
 
 def read_counters(pages: Iterable[str]) -> dict[str, int]:

@@ -16,8 +16,6 @@ from dataclasses import asdict
 from pathlib import Path
 from statistics import mean
 
-from prometheus_client.parser import text_string_to_metric_families
-
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import run_folder
@@ -26,7 +24,7 @@ from kind_test_helpers.faults import Faults
 from kind_test_helpers.fixture import shared_cluster
 from soak import pace
 from soak.acceptance import Sample, Usage, Verdict, judge_pods, judge_report, judge_samples
-from soak.counters import describe_increase, read_counters
+from soak.counters import describe_increase, metric_totals, read_counters
 from soak.mix import Mix, faunadb
 from soak.samples import MIB
 from soak.workers import start_workers
@@ -81,11 +79,6 @@ def attempt(step: Callable[[BackupEnv], None], env: BackupEnv) -> Verdict:
 
 def check_archive(env: BackupEnv) -> None:
     env.await_condition("Recoverable", "Archiving")
-
-
-def metric_totals(page: str) -> dict[str, float]:
-    families = text_string_to_metric_families(page)
-    return {family.name: sum(each.value for each in family.samples) for family in families}
 
 
 def read_usage(site: Database) -> Usage:

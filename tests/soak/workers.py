@@ -6,10 +6,9 @@ it. That adds about 40 MiB in one step, which a comparison of two periods would 
 
 from concurrent.futures import ThreadPoolExecutor
 
-from prometheus_client.parser import text_string_to_metric_families
-
 from devcluster.commands import run, wait_for
 from devcluster.deploy import Database
+from soak.counters import metric_totals
 from soak.mix import command_line
 from support.e2e.services import member_metrics
 
@@ -24,8 +23,7 @@ def start_workers(site: Database) -> None:
 
 def _occupy_workers(site: Database, pod: str, endpoint: str) -> None:
     def gauge(name: str) -> int:
-        families = text_string_to_metric_families(member_metrics(site, pod))
-        return int(next(each.samples[0].value for each in families if each.name == name))
+        return int(metric_totals(member_metrics(site, pod))[name])
 
     limit = gauge("faunadb_workers_limit")
     command = (*command_line(site, "shell", "--timeout=2m", LONG_QUERY), f"--endpoint={endpoint}")
