@@ -183,7 +183,7 @@ class Report:
         worst = (case.workload, case.clients)
         title = next((title for title, row in SUMMARY.items() if row == worst), case.title)
         rows.pop(title, None)
-        return rows | {f"{title} (our worst result)": worst}
+        return rows | {f"{title} (the worst of this comparison)": worst}
 
     def _summary(self, selected: SummaryRows) -> str:
         """Return our speed as a multiple of each other system's in the same part."""

@@ -294,5 +294,5 @@ def test_front_page_has_the_worst_loss_and_the_times_of_a_backup(
     assert [
         "| Durable writes, 64 clients | 2.0 times faster |  |",
         "| Backup of small documents |  | 3.0 times slower |",
-        "| Index page of 64 (our worst result) |  | 50 times slower |",
+        "| Index page of 64 (the worst of this comparison) |  | 50 times slower |",
     ] == report.Report(parts).sections["front-page"].splitlines()[2:5]
