@@ -19,8 +19,8 @@ from fauna_operator.model.api.measurements import Measurement, Measurements, Wor
 from fauna_operator.model.api.units import format_duration, seconds
 
 SIGNIFICANT_S = 0.5  # a measurement with this reference cost has half of its weight
-VALIDATION_START_S = 3.0  # the allowance for the pod that validates the backup
-RESTORE_START_S = 15.0  # that for stopping the members after their delay, and for the other pods
+VALIDATION_START_S = 5.0  # the allowance for the pod that validates the backup
+RESTORE_START_S = 25.0  # that for stopping the members after their delay, and for the other pods
 BASE_BACKUP_HOLD_S_MAX = 60.0  # the longest that a restored cluster's writes wait for its backup
 # The steps that no verification carries out, as multiples of restoring the same data.
 INSPECTION_SHARE = 0.2  # the validation looks for expired documents in the backup
