@@ -19,6 +19,7 @@ from fauna_operator.model.api.measurements import Measurement, Measurements, Wor
 from fauna_operator.model.api.units import format_duration, seconds
 
 SIGNIFICANT_S = 0.5  # a measurement with this reference cost has half of its weight
+# No verification measures the start of a pod, so these two allowances suit a slow machine.
 VALIDATION_START_S = 5.0  # the allowance for the pod that validates the backup
 RESTORE_START_S = 25.0  # that for stopping the members after their delay, and for the other pods
 BASE_BACKUP_HOLD_S_MAX = 60.0  # the longest that a restored cluster's writes wait for its backup
