@@ -60,19 +60,29 @@ def restore_downtime(observed: Observed) -> str:
 
 
 def stopping_restore(observed: Observed) -> str:
-    """Return the name of the FaunaRestore that has deleted every member's pod, or "".
+    """Return the name of the FaunaRestore that is stopping or has stopped all members, or "".
 
     A restore that has run nothing for `START_S_MAX` is stuck, and no longer explains anything.
     """
     if observed.podless_s >= START_S_MAX:
         return ""
-    if not all(pod.deleting for pod in observed.inventory.pods):
-        return ""  # the members keep serving while the restore waits for an unreachable node
+    if not (all(pod.deleting for pod in observed.inventory.pods) or _can_stop_members(observed)):
+        return ""
     for request in observed.restore_requests:
         has_stopped = request.status.phase in (RestorePhase.FENCING, RestorePhase.RESTORING)
         if has_stopped and not request.from_survivor:
             return request.name
     return ""
+
+
+def _can_stop_members(observed: Observed) -> bool:
+    """Return whether a restore can still delete the remaining pods, which may take several steps.
+
+    It deletes none while a node is unreachable, so that the other members keep serving.
+    """
+    nodes = (observed.node(pod.node) for pod in observed.inventory.pods)
+    is_blocked = observed.refusals or any(node and not node.ready for node in nodes)
+    return not is_blocked and observed.leaderless_s < START_S_MAX
 
 
 def _is_starting(observed: Observed, member_id: int) -> bool:

@@ -15,7 +15,7 @@ from fauna_operator.controllers.cluster.observe import observe
 from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
 from fauna_operator.controllers.cluster.status.planned_work import ELECTION_S_MAX, START_S_MAX
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
-from fauna_operator.errors import OperatorError
+from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Job, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import Reason
@@ -40,6 +40,14 @@ class Environment(RestoreEnvironment):
     starts_pods: bool = True
     steps: int = 0
     runs_jobs: bool = True
+    deletion_errors: dict[str, OperatorError] = field(default_factory=dict)  # by the object's name
+
+    async def delete(
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+    ) -> None:
+        if name in self.deletion_errors:
+            raise self.deletion_errors[name]
+        await super().delete(kind, namespace, name, preconditions, force=force)
 
     async def create(self, manifest: Manifest) -> Manifest:
         if manifest["kind"] == "Event" and manifest["type"] == "Warning":
@@ -257,6 +265,51 @@ def test_members_may_stop_for_a_restore_in_any_order(order: tuple[int, ...]) -> 
         run.step(ELECTION_S_MAX)
 
     assert set() == run.env.reported
+
+
+def interrupted_restore(replicas: int, member_id: int, error: OperatorError) -> Run:
+    """Return a restore that has deleted its first pod, but cannot delete that of `member_id`."""
+    run = restore(replicas)
+    run.env.deletion_errors = {f"{NAME}-{member_id}": error}
+    run.until(lambda: f"{NAME}-1" not in run.env.pods())
+    return run
+
+
+@pytest.mark.parametrize(("replicas", "member_id"), [(3, 2), (3, 3), (4, 4), (5, 3), (5, 5)])
+def test_restore_that_stops_the_members_in_two_steps_reports_no_fault(
+    replicas: int, member_id: int
+) -> None:
+    run = interrupted_restore(replicas, member_id, Stale("the leader's status is too old"))
+
+    run.wait(ELECTION_S_MAX)
+    run.env.deletion_errors = {}
+    list(run.steps())
+
+    assert set() == run.env.reported
+
+
+@pytest.mark.parametrize(
+    ("error", "seconds"),
+    [(Refused("a policy forbids it"), ELECTION_S_MAX), (Stale("a conflict"), START_S_MAX)],
+)
+def test_restore_that_cannot_stop_its_last_member_reports_the_outage(
+    error: OperatorError, seconds: float
+) -> None:
+    run = interrupted_restore(3, 3, error)
+
+    run.wait(seconds)
+
+    assert "Available/QuorumLost" in run.env.reported
+
+
+def test_restore_that_waits_for_an_unreachable_node_reports_the_outage() -> None:
+    run = interrupted_restore(3, 3, Stale("a conflict"))
+    node = run.env.objects["Pod", f"{NAME}-3"]["spec"]["nodeName"]
+    run.env.objects["Node", node]["status"]["conditions"] = [{"type": "Ready", "status": "Unknown"}]
+
+    run.wait(ELECTION_S_MAX)
+
+    assert "Available/QuorumLost" in run.env.reported
 
 
 def test_restore_is_degraded_if_the_empty_members_never_start() -> None:
