@@ -78,6 +78,16 @@ def test_fault_free_run_has_no_unknown_outcomes() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_second_phase_of_faults_leaves_a_majority_of_clocks_correct(seed: int) -> None:
+    options = msgspec.structs.replace(fault_free_options(), skew_s=3600, mode_changes_s=1.0)
+    simulation = Simulation(seed, options=options)
+
+    assert "" == simulation.run().violation
+    assert sum(host.clock.skew_us != 0 for host in simulation.hosts.values()) <= 1
+
+
+@pytest.mark.slow
 def test_bursts_of_requests_form_batches() -> None:
     options = msgspec.structs.replace(
         fault_free_options(), clients=6, think_ms=2, burst_ms=10, without_request_id=0.8
