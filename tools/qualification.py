@@ -35,7 +35,7 @@ class Step(NamedTuple):
 
 STEPS = {
     "full": Step("test-full", 55, SHIPPED),
-    "endurance": Step("setup endurance", 50, ("database", ":!*.md")),
+    "endurance": Step("setup endurance", 50, ("database", ":!database/faunadb_sim", ":!*.md")),
     "release": Step("setup release-files upgrades", 20, SHIPPED),
     "members": Step("setup browser members members-alone", 40),
     "generated": Step("setup generated unit-extended more-seeds", 15),

@@ -132,6 +132,7 @@ def test_interrupted_run_continues_in_a_new_clone(
         ("bench/compare/report.py", []),
         ("tests/e2e/test_other.py", []),
         ("unknown/file", ["full", "release"]),
+        ("database/faunadb_sim/faults.py", ["full", "release"]),
         ("database/faunadb/cache.py", ["full", "endurance", "release"]),
     ],
 )
