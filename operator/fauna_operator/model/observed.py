@@ -36,6 +36,7 @@ from fauna_operator.model.role_changes import RoleChange
 from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
+NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
 JobState = Literal["Running", "Complete", "Failed"]
 
 
@@ -556,6 +557,17 @@ class Observed(msgspec.Struct, frozen=True):
     def node(self, name: str) -> Node | None:
         """Return the node of one of the cluster's pods, or None if it is gone or unknown."""
         return next((node for node in self.inventory.nodes or () if node.name == name), None)
+
+    def node_is_gone(self, pod: Pod) -> bool:
+        """Return whether the pod's node is out of service, or has been deleted for long enough."""
+        nodes = self.inventory.nodes or ()
+        is_deleted = self.node_missing_s.get(pod.node, 0.0) > NODE_GONE_S_MAX
+        return is_deleted or any(node.name == pod.node and node.out_of_service for node in nodes)
+
+    def node_is_ready(self, pod: Pod) -> bool:
+        """Return whether the pod's node is Ready; also True if unscheduled or nodes are unknown."""
+        node = self.node(pod.node)
+        return node.ready if node else not (pod.node and self.inventory.knows_nodes)
 
     def creation_refusal(self, name: str) -> str:
         """Return why the creation of the object `name` was recently refused, or ""."""

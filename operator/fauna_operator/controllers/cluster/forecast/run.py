@@ -5,13 +5,14 @@ from fauna_operator.controllers.cluster.forecast.world import Snapshot, World
 from fauna_operator.controllers.cluster.observe.timers import GAP_S_MAX, Timers
 from fauna_operator.controllers.cluster.plan import RULES, Rule, plan
 from fauna_operator.controllers.cluster.plan.resources import report_server_secret
-from fauna_operator.controllers.cluster.plan.view import NODE_GONE_S_MAX, View
+from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.controllers.cluster.status.status import status
 from fauna_operator.controllers.cluster.status.topology import leader_finding, topology_findings
 from fauna_operator.model import Action, ClusterIdentity, Desired, Observed, Plan
 from fauna_operator.model.api.units import epoch, seconds
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason
+from fauna_operator.model.observed import NODE_GONE_S_MAX
 from fauna_operator.policy import OperatorPolicy
 
 STEP_S = GAP_S_MAX - 5  # the virtual time that passes when a plan has no actions

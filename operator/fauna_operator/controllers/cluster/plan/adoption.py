@@ -130,7 +130,7 @@ def _stop_pods(view: View, volumes: Sequence[Pvc]) -> Outcome:
     pods = [p for p in (*inventory.pods, *inventory.predecessor_pods) if p.member_id in member_ids]
     if running := [pod for pod in pods if not pod.deleting]:
         return Outcome(tuple(stop_pod(pod, "it predates this FaunaCluster") for pod in running))
-    if terminating := [pod.name for pod in pods if not view.node_is_gone(pod)]:
+    if terminating := [pod.name for pod in pods if not view.observed.node_is_gone(pod)]:
         return Outcome.stop(
             Reason.ADOPTING,
             f"waiting for {', '.join(terminating)} to terminate; if a node is permanently down, "
@@ -144,7 +144,7 @@ def _adopt_pods(view: View) -> Outcome:
     inventory = view.observed.inventory
     actions = list[Action]()
     for pod in inventory.predecessor_pods:
-        if not pod.deleting or view.node_is_gone(pod):
+        if not pod.deleting or view.observed.node_is_gone(pod):
             why = "its FaunaCluster was deleted"
             actions.append(
                 Delete("Pod", pod.name, pod.uid, pod.resource_version, why, force=pod.deleting)

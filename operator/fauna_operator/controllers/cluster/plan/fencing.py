@@ -36,8 +36,8 @@ def fence(view: View, request: RestoreRequest, *, except_member: int = 0) -> Out
             "destroy their data; delete the pods yourself if that is acceptable, then "
             "create a new FaunaRestore",
         )
-    unfenced = [pod for pod in others if not view.node_is_gone(pod)]
-    unreachable = [pod for pod in unfenced if not view.node_is_ready(pod)]
+    unfenced = [pod for pod in others if not view.observed.node_is_gone(pod)]
+    unreachable = [pod for pod in unfenced if not view.observed.node_is_ready(pod)]
     if alive and not unreachable:
         return Outcome(tuple(stop_pod(pod, f"FaunaRestore {request.name}") for pod in alive))
     if unfenced and not unreachable and view.observed.inventory.knows_nodes:

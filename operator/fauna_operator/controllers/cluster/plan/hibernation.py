@@ -29,13 +29,13 @@ def hibernate(view: View) -> Outcome:
     deletions = tuple(
         Delete("Pod", pod.name, pod.uid, pod.resource_version, WHY, force=pod.deleting)
         for pod in inventory.pods
-        if not pod.deleting or view.node_is_gone(pod)
+        if not pod.deleting or view.observed.node_is_gone(pod)
     )
     if deletions:
         return Outcome(deletions)
     if pods := (*inventory.pods, *inventory.predecessor_pods):
         message = f"waiting for {', '.join(pod.name for pod in pods)} to terminate"
-        if not all(view.node_is_ready(pod) for pod in pods):
+        if not all(view.observed.node_is_ready(pod) for pod in pods):
             message += (
                 "; if a node is permanently down, taint it with node.kubernetes.io/out-of-service"
             )

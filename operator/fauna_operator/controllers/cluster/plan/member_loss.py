@@ -1,8 +1,9 @@
 """The evidence that a member is permanently lost: in its PVC, its data directory or its node."""
 
-from fauna_operator.controllers.cluster.plan.view import NODE_GONE_S_MAX, View
+from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import Peer
 from fauna_operator.model.api.units import seconds
+from fauna_operator.model.observed import NODE_GONE_S_MAX
 
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
 EMPTY_VOLUME = "its volume is empty"

@@ -73,7 +73,11 @@ def free_node(view: View) -> Outcome:
     makes_room = view.placement.suits_own_node(victim, pending.avoided_zones if pending else ())
     may_leave = makes_room and victim != drained_member(view)
     own = view.observed.pod(victim)
-    if not victim or not (lost or may_leave) or (own is not None and not view.node_is_ready(own)):
+    if (
+        not victim
+        or not (lost or may_leave)
+        or (own is not None and not view.observed.node_is_ready(own))
+    ):
         return NOTHING
     if not _is_voter(view, victim):
         return membership.drain_and_remove(view, [victim])
@@ -91,7 +95,7 @@ def _lacks_only_a_node(view: View, learner: Peer) -> bool:
         and pod.problem is not None
         and pod.problem.reason == Reason.UNSCHEDULABLE
         and view.observed.unready_s.get(pod.uid, 0.0) > NO_NODE_S_MIN
-        and not any(map(view.node_is_ready, stopping))  # about to free a node
+        and not any(map(view.observed.node_is_ready, stopping))  # about to free a node
     )
 
 

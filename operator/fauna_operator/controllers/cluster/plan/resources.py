@@ -335,7 +335,7 @@ def delete_broken_pods(view: View) -> Outcome:
         if view.holds_deleted_pvc(pod) and _may_be_member(view, pod.member_id):
             continue
         if pod.deleting:
-            if view.node_is_gone(pod):
+            if view.observed.node_is_gone(pod):
                 actions.append(_delete_pod(pod, "its node is gone", force=True))
         elif pod.phase in ("Failed", "Succeeded"):
             actions.append(_delete_pod(pod, pod.phase))
@@ -499,7 +499,9 @@ def retire_members(view: View) -> Outcome:
             actions.append(_delete_pvc(pvc, "its quarantine has expired"))
     actions += _release_deleted_pvcs(view, current)
     terminating = [
-        p.name for p in inventory.pods if p.member_id not in current and view.node_is_ready(p)
+        p.name
+        for p in inventory.pods
+        if p.member_id not in current and view.observed.node_is_ready(p)
     ]
     if terminating and not actions:
         return Outcome.note(

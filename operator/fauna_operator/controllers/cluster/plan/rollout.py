@@ -164,7 +164,7 @@ def roll_out(view: View) -> Outcome:
     victim = min(
         outdated,
         key=lambda pod: (
-            not view.node_is_ready(pod),  # its pod cannot terminate
+            not view.observed.node_is_ready(pod),  # its pod cannot terminate
             not view.is_behind(pod),  # it may never catch up without the update
             not _has_faulty_sidecar(view, pod),
             pod.member_id == leader.member_id,

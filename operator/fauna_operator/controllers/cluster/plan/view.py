@@ -42,7 +42,6 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import template_hash
 from fauna_operator.render.customize import KINDS, template_error
 
-NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
 LAG_ENTRIES_MAX = 1_000  # a member that lacks more of the leader's log is not healthy
 
 
@@ -377,21 +376,10 @@ class View:
         response = self.observed.responses.get(pod.member_id)
         return response is not None and response.is_behind
 
-    def node_is_gone(self, pod: Pod) -> bool:
-        """Return whether the pod's node is out of service, or has been deleted for long enough."""
-        nodes = self.observed.inventory.nodes or ()
-        is_deleted = self.observed.node_missing_s.get(pod.node, 0.0) > NODE_GONE_S_MAX
-        return is_deleted or any(node.name == pod.node and node.out_of_service for node in nodes)
-
-    def node_is_ready(self, pod: Pod) -> bool:
-        """Return whether the pod's node is Ready; also True if unscheduled or nodes are unknown."""
-        node = self.observed.node(pod.node)
-        return node.ready if node else not (pod.node and self.observed.inventory.knows_nodes)
-
     def lacks_working_node(self, pod: Pod) -> bool:
         """Return whether the nodes keep a pod from running, whatever its template is."""
         if pod.node:
-            return not self.node_is_ready(pod)
+            return not self.observed.node_is_ready(pod)
         return not self.placement.has_node_in_reach(pod.member_id)
 
     def has_quorum_without(self, without: int, *, voters_after: int) -> bool:
@@ -423,7 +411,7 @@ def _situation(view: View) -> Situation:
     # The timers restart with the operator, so a failure lasts until the pod is Ready.
     had_failed = previous is not None and previous.state == "Failed"
     is_stuck = any(
-        (had_failed or view.overdue(pod)) and view.node_is_ready(pod)
+        (had_failed or view.overdue(pod)) and view.observed.node_is_ready(pod)
         for pod in new_pods
         if not pod.ready and not pod.unschedulable
     )

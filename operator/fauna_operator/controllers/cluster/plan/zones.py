@@ -159,7 +159,7 @@ def redirect_pending_pods(view: View) -> Outcome:
 
 def _has_waited(view: View, pod: Pod) -> bool:
     stopping = (each for each in view.observed.inventory.pods if each.deleting)
-    frees_node = any(each.node and view.node_is_ready(each) for each in stopping)
+    frees_node = any(each.node and view.observed.node_is_ready(each) for each in stopping)
     limit_s = TERMINATION_S_MAX if frees_node else NO_ROOM_S_MIN
     return view.observed.unready_s.get(pod.uid, 0.0) >= limit_s
 

@@ -182,7 +182,7 @@ def _start_early(view: View, request: RestoreRequest) -> Outcome | None:
     """Take a step towards the Job while the members stop, or return None if there is none."""
     pods = view.observed.inventory.pods
     is_prompt = 2 * seconds(view.desired.spec.server.shutdown_delay) <= STOPPING_S_MAX
-    is_stopping = all(pod.deleting and view.node_is_ready(pod) for pod in pods)
+    is_stopping = all(pod.deleting and view.observed.node_is_ready(pod) for pod in pods)
     if request.status.phase != RestorePhase.FENCING or not (is_prompt and is_stopping):
         return None
     if view.observed.refusals:  # A quota may have room for the Job once the members are gone.
@@ -355,7 +355,7 @@ def _start_incarnation(
     deletions = tuple(stop_pod(pod, why) for pod in old if is_running(pod))
     if deletions:
         return Outcome(deletions)
-    unfenced = [pod.name for pod in old if not view.node_is_gone(pod)]
+    unfenced = [pod.name for pod in old if not view.observed.node_is_gone(pod)]
     if unfenced:
         return Outcome.stop(
             Reason.RECOVERING, f"waiting for {', '.join(unfenced)} ({why}) to terminate"

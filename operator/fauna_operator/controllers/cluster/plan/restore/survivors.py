@@ -203,7 +203,7 @@ def _leaderless_s(view: View) -> float:
 
 def may_serve(view: View, pod: Pod) -> bool:
     """Return whether a member that does not respond might nevertheless be running."""
-    if pod.member_id in view.observed.responses or not pod.node or view.node_is_gone(pod):
+    if pod.member_id in view.observed.responses or not pod.node or view.observed.node_is_gone(pod):
         return False
     ended = pod.phase in ("Failed", "Succeeded")
     return not (ended or pod.waiting or pod.exit_code == EXIT_IDENTITY)
@@ -271,7 +271,7 @@ def _cannot_respond(view: View, pvc: Pvc) -> bool:
     broken = pod.exit_code == EXIT_IDENTITY
     # A recovering node rejects pods for a few seconds, so only an overdue pod counts.
     unschedulable = bool(pod.unschedulable) and view.overdue(pod)
-    return broken or unschedulable or view.node_is_gone(pod)
+    return broken or unschedulable or view.observed.node_is_gone(pod)
 
 
 def _is_on_fenced_node(view: View, pvc: Pvc) -> bool:

@@ -89,7 +89,7 @@ def _members_are_gone(view: View) -> bool:
     may_be_serving = any(
         pod.member_id not in observed.responses and pod.phase in ("Running", "Unknown")
         for pod in observed.inventory.pods
-        if not view.node_is_gone(pod)
+        if not view.observed.node_is_gone(pod)
     )
     in_use = (pvc for pvc in observed.inventory.pvcs if not pvc.quarantined)
     return not may_be_serving and all(_has_no_data(view, pvc) for pvc in in_use)
