@@ -502,6 +502,7 @@ class Observed(msgspec.Struct, frozen=True):
     leader_queried_at_s: float | None = None  # on the monotonic clock
     leaderless_s: float = 0.0  # how long this process has continuously observed no leader
     podless_s: float = 0.0  # how long there has been neither a member's pod nor a working Job
+    fencing_s: float = 0.0  # how long a FaunaRestore has been in the phase Fencing
     watermarks: Mapping[int, Watermark] = {}  # by member ID, including unreachable members
     restore_requests: tuple[RestoreRequest, ...] = ()  # the accepted FaunaRestores of this cluster
     jobs: tuple[Job, ...] = ()  # the restore Jobs that write to volumes of this cluster

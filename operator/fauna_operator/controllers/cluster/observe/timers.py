@@ -15,6 +15,7 @@ import msgspec
 
 from fauna_operator.controllers.cluster.role import replay_report
 from fauna_operator.model import Observed, Watermark
+from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.observed import CallResponse
 
 GAP_S_MAX = 30.0  # a longer gap between two observations restarts the timers
@@ -71,6 +72,7 @@ class Timers:
             unconfirmed_s=self._unconfirmed_s(observed, now_s),
             leaderless_s=self._leaderless_s(observed, now_s),
             podless_s=self._podless_s(observed, now_s),
+            fencing_s=self._fencing_s(observed, now_s),
             watermarks=self._advance_watermarks(observed),
             replay_gap_s=self._replay_gap_s(observed, now_s),
             call_response=self._call_response(now_s),
@@ -115,6 +117,11 @@ class Timers:
         has_pod = any(not pod.deleting for pod in observed.inventory.pods)
         has_job = any(job.state == "Running" and job.problem is None for job in observed.jobs)
         return self._durations("podless", () if has_pod or has_job else ("",), now_s).get("", 0.0)
+
+    def _fencing_s(self, observed: Observed, now_s: float) -> float:
+        requests = observed.restore_requests
+        fencing = {each.name for each in requests if each.status.phase == RestorePhase.FENCING}
+        return max(self._durations("fencing", fencing, now_s).values(), default=0.0)
 
     def _advance_watermarks(self, observed: Observed) -> dict[int, Watermark]:
         """Return each member's highest watermark, whether observed now or earlier."""

@@ -147,7 +147,7 @@ def condition_states(
         and lacks_only_new_members(desired, observed)
         and can_grow(observed, blocked, now)
     )
-    work = _planned_work(observed, available[1], activity, is_growing=is_growing)
+    work = _planned_work(desired, observed, available[1], activity, is_growing=is_growing)
     states: ConditionStates = {
         ConditionType.AVAILABLE: available,
         **readiness(ready, stalled=is_stalled, suspended=is_suspended),
@@ -172,10 +172,15 @@ def condition_states(
 
 
 def _planned_work(
-    observed: Observed, availability: AnyReason, activity: Reason | None, *, is_growing: bool
+    desired: Desired,
+    observed: Observed,
+    availability: AnyReason,
+    activity: Reason | None,
+    *,
+    is_growing: bool,
 ) -> AnyReason | None:
     """Return the planned work that explains missing members, or None if none does."""
-    if stopping_restore(observed):
+    if stopping_restore(desired, observed):
         return Reason.RESTORING
     if availability == Reason.RESTORING and not is_growing:
         return None
@@ -245,7 +250,7 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
                 f"the leader cannot reach {member_names(desired, down)}",
             )
         return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
-    if not desired.spec.paused and (downtime := restore_downtime(observed)):
+    if not desired.spec.paused and (downtime := restore_downtime(desired, observed)):
         return "False", Reason.RESTORING, downtime
     return _starting(desired, observed) or _available_without_leader(desired, observed)
 

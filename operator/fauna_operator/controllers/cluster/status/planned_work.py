@@ -17,6 +17,7 @@ from fauna_operator.model.enums import ConditionType, OperationType, Reason, Res
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
+DELETION_S_MAX = 60.0  # a restore that takes longer than this to delete the pods is stuck
 START_S_MAX = 300.0  # members that take longer to start than this have an outage
 
 
@@ -49,40 +50,48 @@ def _has_stopped_serving(observed: Observed, member: MemberStatus) -> bool:
     return response is not None and response.serving == "no_leader"
 
 
-def restore_downtime(observed: Observed) -> str:
+def restore_downtime(desired: Desired, observed: Observed) -> str:
     """Describe the restore that explains the lack of a leader, or return "" if none does."""
     identity = observed.status_identity
     if identity is not None and (origin := identity.pending_restore) is not None:
         is_starting = _is_starting(observed, origin.member)
         return f"incarnation {identity.incarnation} is starting" if is_starting else ""
-    name = stopping_restore(observed)
-    return name and f"the operator has stopped the members for the FaunaRestore {name}"
+    name = stopping_restore(desired, observed)
+    verb = "has stopped" if _has_deleted_all_pods(observed) else "is stopping"
+    return name and f"the operator {verb} the members for the FaunaRestore {name}"
 
 
-def stopping_restore(observed: Observed) -> str:
+def stopping_restore(desired: Desired, observed: Observed) -> str:
     """Return the name of the FaunaRestore that is stopping or has stopped all members, or "".
 
     A restore that has run nothing for `START_S_MAX` is stuck, and no longer explains anything.
     """
     if observed.podless_s >= START_S_MAX:
         return ""
-    if not (all(pod.deleting for pod in observed.inventory.pods) or _can_stop_members(observed)):
-        return ""
+    has_deleted_all = _has_deleted_all_pods(observed)
     for request in observed.restore_requests:
-        has_stopped = request.status.phase in (RestorePhase.FENCING, RestorePhase.RESTORING)
-        if has_stopped and not request.from_survivor:
+        if request.status.phase == RestorePhase.FENCING:
+            is_stopping = has_deleted_all or _can_delete_pods(desired, observed)
+        else:
+            is_stopping = has_deleted_all and request.status.phase == RestorePhase.RESTORING
+        if is_stopping and not request.from_survivor:
             return request.name
     return ""
 
 
-def _can_stop_members(observed: Observed) -> bool:
-    """Return whether a restore can still delete the remaining pods, which may take several steps.
+def _has_deleted_all_pods(observed: Observed) -> bool:
+    return all(pod.deleting for pod in observed.inventory.pods)
+
+
+def _can_delete_pods(desired: Desired, observed: Observed) -> bool:
+    """Return whether a restore is about to delete the remaining pods, which can take two steps.
 
     It deletes none while a node is unreachable, so that the other members keep serving.
     """
-    nodes = (observed.node(pod.node) for pod in observed.inventory.pods)
-    is_blocked = observed.refusals or any(node and not node.ready for node in nodes)
-    return not is_blocked and observed.leaderless_s < START_S_MAX
+    if desired.spec.paused or observed.refusals or observed.fencing_s >= DELETION_S_MAX:
+        return False
+    pods = observed.inventory.pods
+    return all(observed.node_is_ready(pod) or observed.node_is_gone(pod) for pod in pods)
 
 
 def _is_starting(observed: Observed, member_id: int) -> bool:

@@ -13,7 +13,11 @@ import pytest
 
 from fauna_operator.controllers.cluster.observe import observe
 from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
-from fauna_operator.controllers.cluster.status.planned_work import ELECTION_S_MAX, START_S_MAX
+from fauna_operator.controllers.cluster.status.planned_work import (
+    DELETION_S_MAX,
+    ELECTION_S_MAX,
+    START_S_MAX,
+)
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Job, names
@@ -281,35 +285,64 @@ def test_restore_that_stops_the_members_in_two_steps_reports_no_fault(
 ) -> None:
     run = interrupted_restore(replicas, member_id, Stale("the leader's status is too old"))
 
-    run.wait(ELECTION_S_MAX)
+    run.step(ELECTION_S_MAX)
+    run.step(ELECTION_S_MAX)
     run.env.deletion_errors = {}
     list(run.steps())
 
     assert set() == run.env.reported
 
 
+def last_node(run: Run) -> str:
+    return run.env.objects["Pod", f"{NAME}-3"]["spec"]["nodeName"]
+
+
+def pause(run: Run) -> None:
+    run.env.objects[names.KIND, NAME]["spec"]["paused"] = True
+
+
+def refuse_deletion(run: Run) -> None:
+    run.env.deletion_errors = dict.fromkeys(run.env.deletion_errors, Refused("it is forbidden"))
+
+
+def lose_node(run: Run) -> None:
+    run.env.objects["Node", last_node(run)]["status"]["conditions"][0]["status"] = "Unknown"
+
+
+def delete_node(run: Run) -> None:
+    del run.env.objects["Node", last_node(run)]
+
+
+def take_too_long(run: Run) -> None:
+    run.wait(DELETION_S_MAX)
+
+
+@pytest.mark.parametrize("block", [pause, refuse_deletion, lose_node, delete_node, take_too_long])
 @pytest.mark.parametrize(
-    ("error", "seconds"),
-    [(Refused("a policy forbids it"), ELECTION_S_MAX), (Stale("a conflict"), START_S_MAX)],
+    ("member_id", "expected"), [(2, "Degraded/MemberDown"), (3, "Available/QuorumLost")]
 )
-def test_restore_that_cannot_stop_its_last_member_reports_the_outage(
-    error: OperatorError, seconds: float
+def test_restore_that_cannot_stop_all_members_reports_the_fault(
+    block: Callable[[Run], None], member_id: int, expected: str
 ) -> None:
-    run = interrupted_restore(3, 3, error)
+    run = interrupted_restore(3, member_id, Stale("a conflict"))
 
-    run.wait(seconds)
+    block(run)
+    run.step(ELECTION_S_MAX)
+    run.step(ELECTION_S_MAX)
 
-    assert "Available/QuorumLost" in run.env.reported
+    assert expected in reported_faults(run.status)
 
 
-def test_restore_that_waits_for_an_unreachable_node_reports_the_outage() -> None:
+def test_node_that_is_out_of_service_does_not_block_a_restore() -> None:
     run = interrupted_restore(3, 3, Stale("a conflict"))
-    node = run.env.objects["Pod", f"{NAME}-3"]["spec"]["nodeName"]
-    run.env.objects["Node", node]["status"]["conditions"] = [{"type": "Ready", "status": "Unknown"}]
+    lose_node(run)
+    taint = {"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}
+    run.env.objects["Node", last_node(run)]["spec"] = {"taints": [taint]}
 
-    run.wait(ELECTION_S_MAX)
+    run.step(ELECTION_S_MAX)
 
-    assert "Available/QuorumLost" in run.env.reported
+    message = find_condition(run.status, "Available")["message"]
+    assert "is stopping the members for the FaunaRestore back" in message
 
 
 def test_restore_is_degraded_if_the_empty_members_never_start() -> None:
