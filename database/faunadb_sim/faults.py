@@ -97,7 +97,8 @@ class FaultInjector:
                 self._repeat(rate, fault)
         if options.skew_s and options.voters > 1:  # a sole voter's clock defines cluster time
             self._skewed_host = self._pick_host()
-            for host in self._hosts.values():  # with an earlier phase's skew, a majority is wrong
+            # An earlier phase may have skewed another clock, and a majority must stay correct.
+            for host in self._hosts.values():
                 if host is not self._skewed_host:
                     host.clock.skew_us = 0
             self._toggle_clock_skew()
