@@ -30,6 +30,7 @@ class Timers:
         self._learner_match: dict[int, tuple[int, float]] = {}
         self._leader_seen_at: float | None = None
         self._unconfirmed_at: float | None = None
+        self._fencing_at: float | None = None
         self._observed_at: float | None = None
         self._started_at: dict[str, dict[Any, float]] = {}  # by timer name, then by key
         self._watermarks: dict[int, Watermark] = {}
@@ -119,9 +120,13 @@ class Timers:
         return self._durations("podless", () if has_pod or has_job else ("",), now_s).get("", 0.0)
 
     def _fencing_s(self, observed: Observed, now_s: float) -> float:
-        requests = observed.restore_requests
-        fencing = {each.name for each in requests if each.status.phase == RestorePhase.FENCING}
-        return max(self._durations("fencing", fencing, now_s).values(), default=0.0)
+        """A gap does not restart this timer, because it delays the report of an outage."""
+        if all(each.status.phase != RestorePhase.FENCING for each in observed.restore_requests):
+            self._fencing_at = None
+            return 0.0
+        if self._fencing_at is None:
+            self._fencing_at = now_s
+        return now_s - self._fencing_at
 
     def _advance_watermarks(self, observed: Observed) -> dict[int, Watermark]:
         """Return each member's highest watermark, whether observed now or earlier."""

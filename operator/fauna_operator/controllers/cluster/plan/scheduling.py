@@ -69,9 +69,8 @@ def _needs_node(view: View, member_id: int) -> bool:
     if is_new(view, member_id) or pvc is None or pvc.deleting or pvc.quarantined or pvc.copied:
         return False
     if pod is not None:
-        is_ending = pod.deleting and view.observed.node_is_ready(
-            pod
-        )  # On a dead node, it never ends.
+        # On a dead node, a pod never ends.
+        is_ending = pod.deleting and view.observed.node_is_ready(pod)
         rescheduling = is_ending or (pod.phase == "Pending" and not pod.node)
         if not rescheduling or view.observed.unready_s.get(pod.uid, 0.0) > RESCHEDULE_S_MAX:
             return False

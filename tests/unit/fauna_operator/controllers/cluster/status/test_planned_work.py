@@ -317,7 +317,13 @@ def take_too_long(run: Run) -> None:
     run.wait(DELETION_S_MAX)
 
 
-@pytest.mark.parametrize("block", [pause, refuse_deletion, lose_node, delete_node, take_too_long])
+def miss_observations(run: Run) -> None:
+    run.step(DELETION_S_MAX)
+
+
+@pytest.mark.parametrize(
+    "block", [pause, refuse_deletion, lose_node, delete_node, take_too_long, miss_observations]
+)
 @pytest.mark.parametrize(
     ("member_id", "expected"), [(2, "Degraded/MemberDown"), (3, "Available/QuorumLost")]
 )
