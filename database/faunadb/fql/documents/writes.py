@@ -39,7 +39,6 @@ from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import READ, WRITE, Runtime
 from faunadb.fql.runtime.storable import (
     NULL_OR_CONTAINER_TYPES,
-    Path,
     apply_patch,
     to_stored,
     without_nulls,
@@ -253,19 +252,22 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
         ttl = document.ttl and max(document.ttl, ttl or document.ttl)
     stored = apply_patch(document.data, provided)
     updated = authorize_update(rt, document, stored, ttl)
+    authorize_expiry(rt, document, ttl)
     if not raw:
-        authorize_expiry(rt, document, data.get("ttl"))
         reject_reserved_fields(data, RESERVED_FIELDS, "update", subject)
-    if failures := _dotted_names(document.data, provided, ()):
+    if failures := _dotted_names(document.data, provided):
         raise constraint_error("update", subject, failures)
     put(rt, definition, updated, stored, ttl, ("update", subject))
     return _write_result(rt, doc, updated)
 
 
-def _dotted_names(old: Fields, patch: Fields, path: Path) -> list[ConstraintFailure]:
-    """Return a failure for each new field such as "a.b" that would stand beside an object `a`."""
+def _dotted_names(old: Fields, patch: Fields) -> list[ConstraintFailure]:
+    """Return a failure for each new field such as "a.b" that would stand beside an object `a`.
+
+    Nested objects are not examined, because their keys can be data, such as names of files.
+    """
     failures: list[ConstraintFailure] = []
-    for name, item in patch.items():
+    for name in patch:
         if "." in name and name not in old:
             first, _, rest = name.partition(".")
             if type(old.get(first)) is dict:
@@ -273,9 +275,7 @@ def _dotted_names(old: Fields, patch: Fields, path: Path) -> list[ConstraintFail
                     f"A name with a dot does not refer to a field of the object `{first}`. "
                     f"Nest the objects, as in {{ {first}: {{ {rest.partition('.')[0]}: ... }} }}."
                 )
-                failures.append((((*path, name),), problem))
-        elif type(item) is dict and type(inner := old.get(name)) is dict:
-            failures += _dotted_names(inner, item, (*path, name))
+                failures.append((((name,),), problem))
     return failures
 
 
@@ -287,8 +287,8 @@ def replace(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
         reject_computed_fields(definition, data, "update", subject)
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
     updated = authorize_update(rt, document, without_nulls(provided), ttl)
+    authorize_expiry(rt, document, ttl)
     if not raw:
-        authorize_expiry(rt, document, data.get("ttl"))
         reject_reserved_fields(data, RESERVED_FIELDS, "update", subject)
     fields = apply_defaults(rt, definition, provided, "update", subject)
     put(rt, definition, updated, fields, ttl, ("update", subject))
@@ -347,7 +347,7 @@ def authorize_update(rt: Runtime, old: Document, stored: Fields, ttl: Any) -> Do
 
 
 def authorize_expiry(rt: Runtime, old: Document, ttl: Any) -> None:
-    """Check the `delete` privilege if the explicit `ttl` of a write shortens a document's life."""
+    """Check the `delete` privilege if the `ttl` of a write shortens a document's life."""
     if type(ttl) is Time and (old.ttl is None or ttl < old.ttl):
         doc = Doc(old.coll, old.id)
         authorize(rt, "delete", old.coll, lambda: [predicate_document(rt, doc, old)])

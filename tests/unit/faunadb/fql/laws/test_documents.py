@@ -9,6 +9,7 @@ import pytest
 from support.effort import seeds
 from support.fql.column_cache import seeds_and_caches
 from support.fql.engine_store import SECOND_US, EngineStore
+from support.fql.pushes import push
 
 
 def random_object(rng, depth=2):
@@ -112,7 +113,6 @@ def _book():
         {"details.pages": 2},
         {"details.new.x": 2},
         {"details.pages": None},
-        {"details": {"size.cm": 3}},
     ],
 )
 @pytest.mark.parametrize("method", ["update", "updateData"])
@@ -125,3 +125,30 @@ def test_update_refuses_a_dotted_name_that_points_into_an_object(book, method, p
 @pytest.mark.parametrize("patch", [{"details.old": 2}, {"n.x": 2}, {"example.com": 2}])
 def test_update_accepts_other_dotted_names(book, patch):
     assert patch.items() <= book.data("T(1).update(patch).data", patch=patch).items()
+
+
+def test_key_of_a_nested_object_can_have_any_name(book):
+    found = book.data("T(1).update({ details: { 'size.cm': 3 } }).details")
+
+    assert (found["size"], found["size.cm"]) == ({"cm": 2}, 3)
+
+
+@pytest.mark.parametrize("may_delete", [False, True])
+@pytest.mark.parametrize("stored_days", [None, 1, 3])
+def test_only_a_caller_that_may_delete_shortens_a_lifetime(stored_days, may_delete):
+    store = EngineStore(typechecked=False)
+    actions = "read; write" + "; delete" * may_delete
+    push(store, f"collection T {{ ttl_days 2 }}\nrole user {{ privileges T {{ {actions} }} }}")
+    in_days = "if (n == null) null else Time.now().add(n, 'days')"
+    # Each write, and the days that it gives the document.
+    renewed = stored_days and max(stored_days, 2)
+    writes = {"replace({})": 2, "replaceData({})": 2, "update({})": renewed}
+    writes |= {"updateData({})": renewed, "replace({ ttl: null })": None}
+    for write, days in writes.items():
+        doc_id = store.data(f"T.create({{ ttl: {in_days} }}).id", n=stored_days)
+
+        status = store.query(f"T(id).{write}", "@role/user", id=doc_id)["status"]
+
+        is_denied = not may_delete and (days or 9) < (stored_days or 9)
+        left = store.data("T(id).ttl?.add(1, 'hour')?.difference(Time.now(), 'days')", id=doc_id)
+        assert (status != 200, left) == (is_denied, stored_days if is_denied else days), write
