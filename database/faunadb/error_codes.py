@@ -113,7 +113,8 @@ ERROR_CODES = {
     ),
     "invalid_cursor": ErrorCode(
         "The cursor was altered, has expired, predates a restore or a change of its index or "
-        "fields, or belongs to a caller with fewer roles.",
+        "fields, belongs to a caller with fewer roles, or is another user's cursor from a "
+        "function with a role.",
         "Run the original query again.",
         "how-to/queries.md#rules-for-cursors",
     ),
@@ -233,13 +234,16 @@ ERROR_CODES = {
         _NULL,
     ),
     "outdated_page": ErrorCode(
-        "The query wrote a document that has changed since a page copied values from it.",
-        "Start again from the first page. To avoid the error, paginate the documents themselves.",
+        "The query wrote a document that has changed since a page copied values from it. In a "
+        "function with a role, any change of what the query reads counts.",
+        "Start again from the first page. To avoid the error, paginate the documents themselves. "
+        "In such a function, continue from the last ID.",
         "how-to/queries.md#write-the-documents-of-a-page",
     ),
     "permission_denied": ErrorCode(
         "The caller's roles do not allow the operation.",
-        "Grant the privilege that `summary` names, or call a function that has a role.",
+        "Grant the privilege that `summary` names, or call a function that has a role. If such a "
+        "function was passed a hidden document, declare the parameter's type.",
         "how-to/access-control.md#define-a-role",
     ),
     "permission_loss": ErrorCode(

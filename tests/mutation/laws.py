@@ -6,6 +6,8 @@ LAWS = "tests/unit/faunadb/fql/laws"
 LIST = f"{LAWS}/test_sets.py::test_methods_agree_with_a_list"
 PAGES = f"{LAWS}/test_pages.py"
 PASSED = f"{LAWS}/test_passed_documents.py"
+HIDING = f"{PASSED}::test_hiding_a_passed_document_changes_nothing_or_fails_the_call"
+SNAPSHOT = f"{LAWS}/test_function_cursors.py::test_cursor_shows_its_snapshot_or_is_refused"
 CHECKS = "tests/unit/faunadb/node/leader/test_index_checks.py"
 REPAIR = f"{CHECKS}::test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write"
 CHANGES = "tests/unit/faunadb/node/query/test_schema_changes.py"
@@ -117,21 +119,42 @@ MUTATIONS = (
     Mutation(
         name="page of a function with a role shows what its filter now excludes by a reference",
         file="fql/executor/later_pages.py",
-        old="if items and guards_access(rt, time.context):",
-        new="if False:",
+        old="current, _ = present.run(rt, page, rt, source, size, cursor.position)",
+        new="current = items",
         test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),
     Mutation(
-        name="frozen cursor without its time shows what the function's filter now excludes",
+        name="frozen page of a job shows what the function's filter now excludes",
         file="fql/executor/later_pages.py",
-        old="if cursor.unfrozen is not None and",
-        new="if False and",
-        test=f"{LAWS}/test_page_jobs.py::test_cursor_of_a_query_that_wrote_shows_only_what_the_filter_accepts",
+        old="if cursor.is_frozen or ",
+        new="if ",
+        test=f"{LAWS}/test_page_jobs.py::test_filter_of_a_function_is_tested_for_every_later_page",
+    ),
+    Mutation(
+        name="cursor of a function with a role reads the present",
+        file="fql/executor/cursors.py",
+        old="if guards_access(rt, rt.context) and (ts != now or held is None):",
+        new="if False:",
+        test=SNAPSHOT,
+    ),
+    Mutation(
+        name="page of a function with a role follows references to later data",
+        file=PAGE_TIME,
+        old="if since_us is not None and rt.view.has_read_changes(since_us):",
+        new="if False:",
+        test=SNAPSHOT,
+    ),
+    Mutation(
+        name="page of a function with a role calls a changed function on later data",
+        file="fql/runtime/calls.py",
+        old="if rt.context.function_role:  # It has",
+        new="if False:  # It has",
+        test=SNAPSHOT,
     ),
     Mutation(
         name="caller chooses the commit time of a function's cursor",
         file="fql/executor/cursors.py",
-        old="if not time_signatures.is_signed(key, time_text, signature):",
+        old="if key and not time_signatures.is_signed(key, time_text, signature):",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_time_of_a_function_cannot_be_changed",
     ),
@@ -216,16 +239,37 @@ MUTATIONS = (
     ),
     Mutation(
         name="function reads a hidden document that its caller passes",
-        file="fql/runtime/authorization.py",
-        old="if passer is not None and not",
-        new="if False and not",
-        test=f"{PASSED}::test_hidden_document_is_missing_and_a_readable_one_is_not",
+        file="fql/runtime/documents.py",
+        old="_require_known(rt, passer, doc, at, is_whole=False)",
+        new="pass",
+        test=f"{PASSED}::test_response_depends_on_a_readable_document_and_not_on_a_hidden_one",
+    ),
+    Mutation(
+        name="function takes a hidden document that its caller passes for a missing one",
+        file="fql/runtime/documents.py",
+        old="_require_known(rt, passer, doc, at, is_whole=False)",
+        new="if rt.run_as(passer, read_at, rt, doc, at) is None: return None",
+        test=HIDING,
+    ),
+    Mutation(
+        name="function prints a hidden document that its caller passes as null",
+        file="fql/runtime/documents.py",
+        old="if chooser.call is not rt.context.call or rt.in_predicate:",
+        new="if False:",
+        test=HIDING,
+    ),
+    Mutation(
+        name="replace shortens a lifetime without the privilege to delete",
+        file="fql/documents/writes.py",
+        old="without_nulls(provided), ttl)\n    authorize_expiry(rt, document, ttl)",
+        new="without_nulls(provided), ttl)",
+        test=f"{LAWS}/test_documents.py::test_only_a_caller_that_may_delete_shortens_a_lifetime",
     ),
     Mutation(
         name="function reads a batch of hidden documents that its caller passes",
         file="fql/executor/batches/documents.py",
         old="if rt.context.call is not None and _has_passed_documents(rt, column):",
         new="if False:",
-        test=f"{PASSED}::test_documents_that_another_function_has_scanned_are_missing",
+        test=f"{PASSED}::test_documents_that_another_function_has_scanned_stay_hidden",
     ),
 )

@@ -18,13 +18,14 @@ from faunadb.model.schema import (
     IndexEntry,
     LookupRange,
     Schema,
+    SystemCollection,
     are_all_null,
 )
 from faunadb.model.text_query import TextQuery
 from faunadb.model.values import Time, TransactionTime, Value, resolved
 from faunadb.store.cache_ports import CachedCollection, CacheSource
 from faunadb.store.documents import DecodedVersions
-from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
+from faunadb.store.horizon import HISTORY_MIN_US, check_readable, collection_horizon, system_horizon
 from faunadb.store.indexes.commit_time import FieldEvaluator
 from faunadb.store.indexes.entries import IndexContext, check_current, compute_entries
 from faunadb.store.indexes.history import historical_entries, history_unavailable
@@ -110,6 +111,23 @@ class ReadView:
             if count := sum(points[owner] + scans[owner] for owner in owners):
                 found[coll.id] = count == points[coll.id] == 1
         return found
+
+    def has_read_changes(self, since_us: int) -> bool:
+        """Return whether a document or an index entry in the read set may differ at `since_us`.
+
+        Tokens do not count, because the read set has that of the caller, which may be a new one.
+        """
+        if since_us < self.snapshot_ts - HISTORY_MIN_US:
+            return True  # A deletion may have left no trace.
+        reads = self.reads()
+        spans = [*reads.ranges, *[(point, keys.after(point)) for point in reads.points]]
+        return any(
+            keys.key_ts(key) > since_us
+            for start, end in spans
+            if start[:1] in (keys.DOCUMENTS, keys.INDEXES) and start < end
+            if keys.key_owner(start)[1] != SystemCollection.TOKEN
+            for key, _ in self.reader.scan(start, end)
+        )
 
     @property
     def valid_before(self) -> int | None:

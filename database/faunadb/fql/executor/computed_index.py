@@ -72,7 +72,7 @@ class _NoReadView:
         self._reject()
 
     past_reads = catalog
-    get = documents = lookups = put = delete = is_empty = _reject
+    get = documents = lookups = put = delete = is_empty = has_read_changes = _reject
     free_id = feature_level = audience_bits = saved_writes = rewound = discard_writes = _reject
     secret = database = child = descendants = inspect = at = with_schema_at = _reject
 

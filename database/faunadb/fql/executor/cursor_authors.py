@@ -12,7 +12,7 @@ values ran. Resuming it never gives a value more privileges than that:
 
 from typing import Any, NamedTuple
 
-from faunadb.fql.runtime.authorization import as_role
+from faunadb.fql.runtime.authorization import as_role, may_read_all
 from faunadb.fql.runtime.context import SERVER_ROLES, Context
 from faunadb.fql.runtime.documents import read
 from faunadb.fql.runtime.errors import query_error
@@ -92,15 +92,20 @@ class CursorAuthors:
 
 
 def without_unreadable(rt: Runtime, value: Any) -> Any:
-    """Return `value` with each document that the current context cannot read marked as missing.
+    """Return `value` with each document that may be hidden from the current context marked so.
 
     A function applies this to a page from its caller's cursor, whose references the caller chose.
+    It fails if it reads a marked document, whatever the types of its parameters.
     """
     rt.charge(1)
     if type(value) is list:
         return [without_unreadable(rt, item) for item in value]
     if type(value) is dict:
         return {key: without_unreadable(rt, item) for key, item in value.items()}
-    if type(value) is Doc and read(rt, value) is None:
+    if (
+        type(value) is Doc
+        and read(rt, value) is None
+        and not may_read_all(rt, value.coll, value.at)
+    ):
         return Doc(value.coll, value.id, name=value.name, cause="permission denied")
     return value

@@ -6,7 +6,7 @@ body that AES-SIV (RFC 5297) encrypts and authenticates:
     [version, kind, scope, incarnation, issuer, time of issue, snapshot or null, page size,
      position, set, the issuer's privileges at the snapshot, true if it awaits its commit time,
      the computed fields that it may use, the digest of the code that orders it,
-     `watches_documents`, `copied`, the fields of `_Guard`]
+     `watches_documents`, `copied`, null, `is_frozen`, true if it is from a function with a role]
 
 Those after the privileges are omitted from the end if false or empty. The set is stored as its tree
 (see `sets.py`). Its functions are stored as source text with their captured values, which the
@@ -61,11 +61,10 @@ from faunadb.fql.executor.sets import (
 )
 from faunadb.fql.runtime.authorization import past_of, snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
-from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, Privileges, ReadTime
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
-from faunadb.fql.runtime.page_time import PageTime, PinnedSet, unpinned
+from faunadb.fql.runtime.page_time import PageTime, PinnedSet, guards_access, unpinned
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import Runtime
@@ -103,10 +102,17 @@ VERSION = 7
 KEY_BYTES = 32
 IDS_FEATURE_LEVEL = 4  # An earlier member knows an ID in a token only as a string.
 FILTERS_FEATURE_LEVEL = 4  # An earlier member watches only the entries of a filtered index.
-SIGNATURES_FEATURE_LEVEL = 4  # An earlier member refuses a time with a signature.
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
+)
+_WITHOUT_TIME = (
+    "It comes from a function with a role, and has lost the time of its first page. Return the "
+    "cursor itself from a query that writes, and not a text that is made from it."
+)
+_OTHER_CALLER = (
+    "It comes from a function with a role, and has expired, or was issued to another user, another "
+    "key or a JWT with other claims."
 )
 _NESTED_MODULES = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
 
@@ -130,19 +136,9 @@ class DecodedCursor(NamedTuple):
     privileges: Privileges | None
     watches_documents: bool
     copied: Sequence[int]  # See `copied_collections`.
-    unfrozen: SetValue | None  # The set before `freeze_order`, in a function with a role.
-    is_authentic: bool  # `snapshot` is surely that of the first page. Only a function needs it.
-
-
-class _Guard(NamedTuple):
-    """The end of the body. If it `is_signed`, any time after the dot needs a signature."""
-
-    unfrozen: Any = None
-    is_authentic: bool = False
-    is_signed: bool = False
-
-
-_NO_GUARD = _Guard()
+    is_frozen: (
+        bool  # `freeze_order` has replaced the set of a function with a role by its elements.
+    )
 
 
 def encode_cursor(
@@ -163,32 +159,29 @@ def encode_cursor(
     set may be all that hides data from the caller, so the appended time is signed.
 
     The cursors of a live query contain no current time, so that they change only with the data.
-    Their time of issue is that of the last migration.
+    Their time of issue is that of the last migration. One that `guards_access` needs a snapshot,
+    and takes it from the query's clock.
     """
     if type(source) is PinnedSet:
         return source.time.run(rt, encode_cursor, rt, source.source, position, size)
     rt.unique_values += 1
     if rt.context.live is not None:
-        return Cursor(_encrypt_token(rt, "page", rt.base_at, size, position, source))
+        snapshot = rt.now_us() if guards_access(rt, rt.context) else rt.base_at
+        return Cursor(_encrypt_token(rt, "page", snapshot, size, position, source))
     snapshot = rt.base_at
     if snapshot is None and not rt.writes:
         snapshot = rt.view.before_writes_us if rt.may_write else rt.view.snapshot_ts
     has_role = bool(rt.context.function_role)
-    unfrozen = previous.unfrozen if previous else None
+    is_frozen = previous is not None and previous.is_frozen
     if snapshot is None and position is not None and is_first:
         frozen = freeze_order(rt, source)
-        unfrozen = source if frozen is not source and has_role else None
+        is_frozen = frozen is not source and has_role
         source = frozen
     copied = previous.copied if previous else copied_collections(rt, source)
-    is_signed = has_role and rt.view.feature_level() >= SIGNATURES_FEATURE_LEVEL
-    is_authentic = is_signed
-    if previous and previous.unfrozen:
-        is_authentic = previous.is_authentic and snapshot == previous.snapshot
-    guard = _Guard(unfrozen, is_authentic, is_signed)
-    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, guard)
+    text = _encrypt_token(rt, "page", snapshot, size, position, source, copied, is_frozen=is_frozen)
     if snapshot is not None:
         return Cursor(text)
-    time_key = time_signatures.key_of(rt.context.cursor_key, text) if is_signed else b""
+    time_key = time_signatures.key_of(rt.context.cursor_key, text) if has_role else b""
     return Cursor(text, begins_now=True, time_key=time_key)
 
 
@@ -216,7 +209,8 @@ def _encrypt_token(
     position: Any,
     source: SetValue,
     copied: Sequence[int] = (),
-    guard: _Guard = _NO_GUARD,
+    *,
+    is_frozen: bool = False,
 ) -> str:
     context = rt.context
     issued_us = rt.view.snapshot_ts if context.live is None else rt.schema.last_migration_us
@@ -224,10 +218,6 @@ def _encrypt_token(
     awaits_commit = kind == "page" and snapshot is None and context.live is None
     place, tree = _encode(rt, position), _encode(rt, source)
     code = [place, tree] if kind == "events" else tree
-    if guard.unfrozen is not None:
-        charge_value(rt, guard.unfrozen, with_code=True)
-        guard = guard._replace(unfrozen=_encode(rt, guard.unfrozen))
-        code = ["[", tree, guard.unfrozen]
     computed = computed_fields_in(rt, code)
     digest = order_digest(rt, tree) if kind == "page" else b""
     watches_documents = (
@@ -235,7 +225,8 @@ def _encrypt_token(
         and _is_filtered_index(source)
         and rt.view.feature_level() >= FILTERS_FEATURE_LEVEL
     )
-    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied], *guard]
+    extras: list[Any] = [awaits_commit, computed, digest, watches_documents, [*copied]]
+    extras += [None, is_frozen, kind == "page" and bool(context.function_role)]
     while extras and not extras[-1]:
         extras.pop()
     body = encode_value(
@@ -272,7 +263,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     A time after the dot is the commit time of the transaction that issued the cursor. It replaces
     the `TransactionTime` placeholders in the position and the set, and is the start time of an
     event source or the snapshot of a page. A caller with limited privileges must not read the past
-    without the privilege, so it resumes another caller's page at the present time.
+    without the privilege, so it resumes another caller's page at the present time, if at all.
     """
     if len(text) > TOKEN_CHARS_MAX:
         raise invalid_cursor()
@@ -295,18 +286,22 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         VERSION, kind, rt.schema.scope, rt.context.incarnation,
     ):  # fmt: skip
         raise invalid_cursor()
-    unfrozen, is_authentic, is_signed = _Guard(*flags[5:8])
-    if is_signed and time is not None:
-        key = time_signatures.key_of(rt.context.cursor_key, token)
-        if not time_signatures.is_signed(key, time_text, signature):
-            raise invalid_cursor()
+    issuer = Issuer(*issuer)
+    is_signed = kind == "page" and bool(issuer.function_role)
+    awaits_commit = flags[:1] == [True]
     if time is not None:
-        unfrozen = resolved(unfrozen, time)
+        key = time_signatures.key_of(rt.context.cursor_key, token) if is_signed else b""
+        if key and not time_signatures.is_signed(key, time_text, signature):
+            raise invalid_cursor()
         position = resolved(position, time)
         tree = resolved(tree, time)
-        if kind == "events" or (flags[:1] == [True] and _may_be_commit(rt, issued_us, time.micros)):
+        if kind == "events" or (
+            awaits_commit and (is_signed or _may_be_commit(rt, issued_us, time.micros))
+        ):
             snapshot = time.micros
-    authors = CursorAuthors(rt, Issuer(*issuer))
+    elif awaits_commit and issued_us == rt.view.snapshot_ts:
+        snapshot = issued_us  # This query has issued it.
+    authors = CursorAuthors(rt, issuer)
     decoder = _Decoder(rt, authors, is_page=kind == "page")
     privileges = decoder.privileges(held)
     source = decoder.decode(tree)
@@ -315,7 +310,6 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
     position = decoder.decode(position)
-    unfrozen = decoder.decode(unfrozen)
     watched = [tuple(path) for path in position] if kind == "events" else []
     if issued_us < rt.schema.last_migration_us:
         check_migrations(rt, issued_us, decoder.code, watched)
@@ -334,8 +328,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         privileges,
         any(flags[3:4]),
         flags[4] if flags[4:] else (),
-        unfrozen,
-        is_authentic and snapshot is not None,
+        any(flags[5:7]),
     )
 
 
@@ -351,13 +344,15 @@ def _may_be_commit(rt: Runtime, issued_us: int, ts: int) -> bool:
 def page_time(rt: Runtime, ts: int | None, held: Privileges | None) -> PageTime | None:
     """Return the time of a page with the snapshot `ts`, or None if it is read at the present time.
 
-    `held` is as `DecodedCursor.privileges`.
+    `held` is as `DecodedCursor.privileges`. Raises `invalid_cursor` if the page `guards_access` and
+    cannot be read at its snapshot, because its set holds a decision of that time.
     """
-    if ts is None or ts >= rt.view.snapshot_ts:
-        return None
+    now = rt.view.snapshot_ts
     if rt.caller.role in SERVER_ROLES:
-        return PageTime(ts, rt.context, None)
-    if held is None or not _is_same_caller(rt, held, ts):
+        return None if ts is None or ts >= now else PageTime(ts, rt.context, None)
+    if ts is None or ts >= now or held is None or not _is_same_caller(rt, held, ts):
+        if guards_access(rt, rt.context) and (ts != now or held is None):
+            raise OutdatedCursor(_WITHOUT_TIME if ts is None else _OTHER_CALLER)
         return None
     then = rt.view.with_schema_at(ts)
     rt.charge(0 if then.schema is rt.schema else then.schema.size_bytes >> 8)
@@ -377,14 +372,6 @@ def _is_same_caller(rt: Runtime, held: Privileges, ts: int) -> bool:
 
 
 # ---------------------------------------------------------------- values
-
-
-def are_same(rt: Runtime, left: Any, right: Any) -> bool:
-    """Like `structurally_equal`, but functions with the same text and captured values match."""
-    if structurally_equal(rt, left, right):
-        return True
-    charge_value(rt, [left, right], with_code=True)
-    return bool(_encode(rt, left) == _encode(rt, right))
 
 
 def _encode(rt: Runtime, value: Any) -> Any:

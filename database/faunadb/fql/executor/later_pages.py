@@ -5,13 +5,12 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.consumers import read_all
-from faunadb.fql.executor.cursors import DecodedCursor, are_same, encode_cursor, page_time
+from faunadb.fql.executor.cursors import DecodedCursor, encode_cursor, page_time
 from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.member_access import is_null
 from faunadb.fql.executor.pages import Page, page
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
-from faunadb.fql.runtime.comparison import hash_key
 from faunadb.fql.runtime.page_time import (
     PageDocuments,
     PageTime,
@@ -41,11 +40,7 @@ def resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
     _check_index_privileges(rt, source)
     time = page_time(rt, cursor.snapshot, cursor.privileges)
     if time is None:
-        if not cursor.is_authentic or cursor.snapshot != rt.view.snapshot_ts:
-            _check_frozen(rt, cursor, size)
         return page_object(rt, source, size, cursor)
-    if not cursor.is_authentic:
-        time.run(rt, _check_frozen, rt, cursor, size)
     if rt.may_write:
         rt.pages = rt.pages or PageDocuments(are_current=False)
         for coll in cursor.copied:
@@ -69,50 +64,21 @@ def _page_at(
             return read_all(rt, mapped), after
         return pinned(rt, time.run(rt, read_all, rt, mapped), time), after
     items, after = time.run(rt, page, rt, source, size, cursor.position)
+    if rt.pages is not None and are_current and guards_access(rt, time.context):
+        # The same read of the present adds all that selects the page to the read set.
+        rt.pages.guarded_us = min(time.micros, rt.pages.guarded_us or time.micros)
+        present = PageTime(rt.view.before_writes_us, time.context, time.past)
+        current, _ = present.run(rt, page, rt, source, size, cursor.position)
+        if cursor.is_frozen or _documents(current) != _documents(items):
+            raise outdated_guarded_page()
     items = pinned(rt, items, time)
     if are_current:
-        items = _existing(rt, items)
-        if items and guards_access(rt, time.context):
-            present = PageTime(rt.view.before_writes_us, time.context, time.past)
-            present.run(rt, _check_members, rt, cursor, items)
+        items = [item for item in items if type(item) is not Doc or not is_null(rt, item)]
     return items, after
 
 
-def _check_frozen(rt: Runtime, cursor: DecodedCursor, size: int) -> None:
-    """Test the frozen elements of a page that is read at another time than the first."""
-    if cursor.unfrozen is not None and guards_access(rt, rt.context):
-        items, _ = page(rt, _unprojected(cursor.source), size, cursor.position)
-        if items := _existing(rt, items):
-            _check_members(rt, cursor, items)
-
-
-def _existing(rt: Runtime, items: list[Any]) -> list[Any]:
-    return [item for item in items if type(item) is not Doc or not is_null(rt, item)]
-
-
-def _unprojected(source: SetValue) -> SetValue:
-    while type(source) is MapSet:
-        source = source.source
-    return source
-
-
-def _check_members(rt: Runtime, cursor: DecodedCursor, items: list[Any]) -> None:
-    """Raise `outdated_page` unless the cursor's set, without its projections, still has `items`."""
-    source = _unprojected(cursor.unfrozen or cursor.source)
-    missing: dict[Any, list[Any]] = {}
-    for item in items:
-        missing.setdefault(hash_key(rt, item), []).append(item)
-    # The position in a sorted set is an offset, which the loss of earlier elements makes too large.
-    starts = (None,) if cursor.unfrozen else (cursor.position, None)
-    found = (item for after in starts for item, _ in source.elements(rt, after))
-    for item in found:
-        rt.charge(1)
-        alike = missing.pop(key := hash_key(rt, item), ())  # All sets of a kind have one key.
-        if others := [one for one in alike if not are_same(rt, one, item)]:
-            missing[key] = others
-        if not missing:
-            return
-    raise outdated_guarded_page()
+def _documents(items: list[Any]) -> list[Doc]:
+    return [item for item in items if type(item) is Doc]
 
 
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:

@@ -262,7 +262,10 @@ class Resolver:
         is_caller = doc.at is None and Ref(doc.coll, doc.id) == rt.caller.identity
         if self._is_role and is_caller and not (rt.writes or rt.past or rt.past_snapshot):
             return True  # The authentication has read it.
-        return bool(self._run(exists, rt, doc))
+        try:
+            return bool(self._run(exists, rt, doc))
+        except QueryError:  # It is a hidden argument, so only a comparison with null fails.
+            return False
 
     def _is_missing(self, ref: Ref) -> bool:
         """Return whether a reference in a document equals null. It may come from a hidden one."""

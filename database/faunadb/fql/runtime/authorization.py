@@ -98,8 +98,7 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
     """Return whether the current context may read `document`, the version of `doc` at `at`.
 
     A past version must also be readable for the context that chose the time. Otherwise a caller
-    without `history_read` could read history by calling a function with a role inside `at()`. The
-    same can hold for the context that chose the document (`passed_documents.py`).
+    without `history_read` could read history by calling a function with a role inside `at()`.
     """
     context = rt.context
     if context.role in SERVER_ROLES and document.coll >= USER_COLLECTION_MIN:
@@ -109,9 +108,6 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
     else:
         allowed = _may_read_version(rt, doc, document, at)
     if not allowed:
-        return False
-    passer = None if context.call is None else passed_by(rt, doc.coll, doc.author)
-    if passer is not None and not rt.run_as(passer, may_read, rt, doc, document, at):
         return False
     if at is None and rt.past_snapshot is None and context.called_at is None:
         return True

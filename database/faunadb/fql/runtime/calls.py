@@ -4,8 +4,9 @@ Note: a set runs its callbacks only when it is read. An error in a callback is r
 that created the set, which the lambda records in `LambdaCode.site`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import chain, repeat
 from typing import Any
 
@@ -19,6 +20,7 @@ from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.errors import (
     NotIndexable,
     expected_argument,
+    invalid_cursor,
     permission_denied,
     type_mismatch,
     wrong_arity,
@@ -108,14 +110,20 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
             return call_user_function(rt, function, args)
     code = authorized_code(rt, function, args)
     context = body_context(rt, definition)
+    body = Lambda(code, [])
+    call: Callable[..., Any] = rt.call
     if (
         rt.past is not None
         and context.function_role
         and not rt.in_predicate
         and not could_call_in_past(rt, definition, args)
     ):
-        return rt.run_as(context, _call_in_present, rt, Lambda(code, []), args)
-    return rt.run_as(context, rt.call, Lambda(code, []), args)
+        if rt.context.function_role:  # It has decided by earlier data what to pass.
+            raise invalid_cursor()
+        call = partial(_call_in_present, rt)
+    if rt.pages is not None and not rt.context.function_role:
+        return rt.pages.call(rt, rt.run_as, context, call, body, args)
+    return rt.run_as(context, call, body, args)
 
 
 def authorized_code(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> LambdaCode:

@@ -12,7 +12,11 @@ if TYPE_CHECKING:
 
 # The built-in roles that can read every user document and its history.
 SERVER_ROLES = frozenset({"admin", "server", "server-readonly"})
-_RENEWED_CLAIMS = dict.fromkeys(("iat", "nbf", "exp", "jti"))
+# The claims that differ in each token or each login of one user. Some providers add the last four.
+_RENEWED_CLAIMS = dict.fromkeys(
+    ("iat", "nbf", "exp", "jti", "auth_time", "nonce", "sid", "at_hash", "c_hash",
+     "session_state", "aio", "rh", "uti")
+)  # fmt: skip
 
 
 class ReadTime(int):

@@ -18,12 +18,15 @@ from faunadb.fql.runtime.authorization import (
     SYSTEM_NAMES,
     may_know_missing,
     may_read,
+    may_read_all,
+    passed_by,
 )
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.chosen_times import require_call_time
-from faunadb.fql.runtime.context import ReadTime
+from faunadb.fql.runtime.context import Context, ReadTime
 from faunadb.fql.runtime.errors import NotIndexable, null_access, query_error
 from faunadb.fql.runtime.page_time import PageTime, on_page, pinned, unpinned
+from faunadb.fql.runtime.passed_documents import hidden_argument
 from faunadb.fql.runtime.staged_view import ACCESS_RULES, StagedView, require_active_rules
 from faunadb.fql.runtime.state import READ, Runtime
 from faunadb.fql.runtime.values import (
@@ -211,7 +214,11 @@ def read(rt: Runtime, doc: Doc) -> Document | None:
 
 
 def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
-    """Return the version of `doc` at `at`, or None if it is missing or unreadable."""
+    """Return the version of `doc` at `at`, or None if it is missing or unreadable.
+
+    Raises `permission_denied` if the caller of a function with a role has passed it and must be
+    able to read it too (`passed_documents.py`).
+    """
     if at is not None:
         if type(at) is PageTime:
             if rt.pages is not None:
@@ -222,6 +229,11 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
             require_call_time(rt, at)
     if rt.effect_limit < READ:
         rt.require_effect(READ, "Reading a document")
+    if rt.context.call is not None:
+        if doc.cause == "permission denied":  # It was in the cursor of another role.
+            raise hidden_argument(rt, collection_name(rt, doc.coll), is_whole=True)
+        if (passer := passed_by(rt, doc.coll, doc.author)) is not None:
+            _require_known(rt, passer, doc, at, is_whole=False)
     is_cached = doc.epoch == rt.epoch and doc.version_at == at
     document = doc.version if is_cached else lookup_at(rt, doc, at)
     if document is None or may_read(rt, doc, document, at):
@@ -229,6 +241,20 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     if doc.name is not None:
         doc.id, doc.epoch = 0, -1  # The ID of a definition would reveal that it exists.
     return None
+
+
+def _require_known(
+    rt: Runtime, passer: Context, doc: Doc, at: int | None, *, is_whole: bool
+) -> None:
+    """Raise `hidden_argument` unless `passer` can read `doc`, or knows that it is absent.
+
+    Only a reader of the whole collection can tell an absent document from a hidden one.
+    """
+    if rt.run_as(passer, read_at, rt, doc, at) is not None:
+        return
+    has_collection = doc.coll in SYSTEM_NAMES or doc.coll in rt.schema.collections
+    if has_collection and not rt.run_as(passer, may_read_all, rt, doc.coll, at):
+        raise hidden_argument(rt, collection_name(rt, doc.coll), is_whole=is_whole)
 
 
 def _read_on_page(rt: Runtime, doc: Doc) -> Document | None:
@@ -251,9 +277,12 @@ def read_whole(rt: Runtime, doc: Doc) -> Document | None:
     reference to a function that expects a string or an object, and obtain the whole document.
     """
     document = read(rt, doc)
-    if document is None or doc.author is None or doc.author is rt.context:
+    if doc.author is None or doc.author is rt.context:
         return document
-    return rt.run_as(rt.context_for(doc.author), read, rt, doc)
+    chooser = rt.context_for(doc.author)
+    if chooser.call is not rt.context.call or rt.in_predicate:
+        _require_known(rt, chooser, doc, doc.at if doc.at is not None else rt.at, is_whole=True)
+    return document and rt.run_as(chooser, read, rt, doc)
 
 
 def missing_cause(rt: Runtime, doc: Doc) -> str:

@@ -7,7 +7,7 @@ the privileges of a cursor, and not `history_read` (safety rule 31 in `docs/inte
 A write that is computed from an earlier version would lose an update. `PageDocuments` therefore
 records what the pages of a query have shown. If the query then fails, or writes to a collection
 that they have read, `evaluate.run` starts it again. Its pages then select the same documents, but
-show current versions, or fail if those could be secret (`guards_access`).
+show current versions. A page that `guards_access` does that only if they equal its snapshot.
 """
 
 from collections.abc import Callable, Iterator
@@ -71,7 +71,7 @@ class PageTime(int):
 def guards_access(rt: Runtime, reader: Context) -> bool:
     """Return whether a set that `reader` pages may be all that hides a document from the caller.
 
-    That is so in a function with a role. The set has only accepted the version at the snapshot.
+    That is so in a function with a role, which has decided about access only for the snapshot.
     """
     return bool(reader.function_role) and rt.caller.role not in SERVER_ROLES
 
@@ -111,7 +111,7 @@ def pinned(rt: Runtime, value: Any, time: PageTime) -> Any:
             return [one if type(one) in plain else pinned(rt, one, time) for one in value]
         return {k: one if type(one) in plain else pinned(rt, one, time) for k, one in value.items()}
     if rt.pages is not None:
-        rt.pages.add(rt, value, time)
+        rt.pages.add(value, time)
         if rt.pages.are_current:
             return value
     if kind is Doc and value.at is None:
@@ -146,6 +146,8 @@ class PageDocuments:
     - `has_reads` is set once the query has read one of the documents.
     - `written` has the `Doc.key` of each document whose write has passed `check_write`.
     - `unread` has the collections that the query wrote before a page had read them.
+    - `guarded_us` is the earliest snapshot of a page that `guards_access` and shows current
+      versions, until its function returns.
     """
 
     are_current: bool
@@ -154,17 +156,32 @@ class PageDocuments:
     has_reads: bool = False
     written: set[tuple[int, int | str]] = field(default_factory=set)
     unread: set[int] = field(default_factory=set)
+    guarded_us: int | None = None
 
-    def add(self, rt: Runtime, value: Any, time: PageTime) -> None:
-        """Record a value of a page. Raises `outdated_page` if its current version may be secret."""
-        if type(value) is not Doc:
+    def call[T](self, rt: Runtime, function: Callable[..., T], *args: Any) -> T:
+        """Call a function for the query's caller, and withhold an outcome that shows later data.
+
+        Raises `outdated_page` in place of its result or its error.
+        """
+        try:
+            result = function(*args)
+        except QueryError:
+            self._check_guarded(rt)
+            raise
+        self._check_guarded(rt)
+        return result
+
+    def _check_guarded(self, rt: Runtime) -> None:
+        since_us, self.guarded_us = self.guarded_us, None
+        if since_us is not None and rt.view.has_read_changes(since_us):
+            raise outdated_guarded_page() from None
+
+    def add(self, value: Any, time: PageTime) -> None:
+        """Record a value of a page."""
+        if type(value) is Doc:
+            self.keys.add(value.key)
+        else:
             self.copies_us = min(time.micros, self.copies_us or time.micros)
-            return
-        self.keys.add(value.key)
-        if not (self.are_current and value.at is None and guards_access(rt, time.context)):
-            return
-        if value.id >= 0 and (_committed_us(rt, value.coll, value.id) or 0) > time.micros:
-            raise outdated_guarded_page()
 
     def check_write(self, rt: Runtime, doc: Doc, current: Document | None) -> None:
         """Raise `PageIsWritten` or `outdated_page` if a write of `doc` could lose an update."""
@@ -222,9 +239,10 @@ def _outdated_copy(change: str) -> QueryError:
 
 
 def outdated_guarded_page() -> QueryError:
-    """Return the error for a page that `guards_access`, and may no longer belong to its set."""
+    """Return the error for a page that `guards_access`, and may differ from its snapshot."""
     return QueryError(
         "outdated_page",
-        "An element of this page has changed since the first page, or has left the set, which a "
-        "function with a role reads. Nothing was written. Start again from the first page.",
+        "A function with a role has continued a cursor in a query that writes, and what the page "
+        "or the query reads may have changed since the first page. Nothing was written. Continue "
+        "from the last ID instead of a cursor.",
     )

@@ -335,6 +335,10 @@ class View(Protocol):
         """
         ...
 
+    def has_read_changes(self, since_us: int) -> bool:
+        """Return whether a document or an index entry in the read set may differ at `since_us`."""
+        ...
+
     @property
     def cached_reads(self) -> Mapping[str, int]:
         """The number of documents that the column cache has supplied, by collection."""

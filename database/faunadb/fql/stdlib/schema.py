@@ -312,7 +312,7 @@ def _secrets_by_document(
     owner = Ref(document.coll, document.id)
     for entry in rt.view.scan_index(index, secrets.id, [owner], at=rt.at):
         rt.charge(READ_STEPS)
-        doc = Doc(secrets.id, entry.id, rt.explicit_at)
+        doc = Doc(secrets.id, entry.id, rt.explicit_at, rt.context)
         if read(rt, doc) is not None:
             yield doc
 
@@ -333,7 +333,7 @@ def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
     Credential.byDocument(Author.byId("1")).exists() // => true
     """
     found = _secrets_by_document(rt, CREDENTIALS, document)
-    return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.explicit_at))
+    return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.explicit_at, rt.context))
 
 
 @method("Credential#", "verify", "(secret: String) => Boolean", effect=READ)

@@ -189,3 +189,16 @@ def test_references_name_every_reserved_word(page: str, names: frozenset[str]) -
     text = read_page(page)
 
     assert [] == [name for name in sorted(names) if f"`{name}`" not in text]
+
+
+@pytest.mark.parametrize("page", ["reference/fsl.md", "how-to/logins.md"])
+def test_predicate_on_groups_matches_only_whole_names(page):
+    text = read_page(page).replace('\\"', '"')
+    (predicate,) = re.findall(r'jwt => jwt\.groups.*"editors"\)\)', text)
+    groups = ["editors", ["a", "editors"], "not-editors", ["not-editors"], [], None]
+
+    found = EngineStore().data(
+        f"groups.map(one => ({predicate})({{ groups: one }}))", groups=groups
+    )
+
+    assert [True, True, False, False, False, False] == found

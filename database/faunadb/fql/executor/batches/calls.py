@@ -185,8 +185,8 @@ def _call_user_function(
     rt: Runtime, function: UserFunction, arguments: Sequence[Column], memo: Memo
 ) -> Column | None:
     context = body_context(rt, function.definition)
-    if not arguments or (rt.past is not None and context.function_role):
-        return None  # On a later page, each call decides the time that its role may read.
+    if not arguments or (context.function_role and (rt.past or rt.pages) is not None):
+        return None  # With a later page, each call decides the time that its role may read.
     for row in rows_of(arguments, arguments[0].size):
         code = authorized_code(rt, function, row)
     return invoke(rt, code, context, (), arguments, memo)

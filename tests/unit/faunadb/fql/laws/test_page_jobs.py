@@ -227,6 +227,7 @@ FILTERS = [
     f"{{ Line.create({{}}); {OWN}.order(.n, .id).map(o => o) }}",
     f"{{ Line.create({{}}); {OWN}.distinct() }}",
 ]
+FROZEN = FILTERS[-2:]
 
 
 def shop_with(source, steps, caller, role="server"):
@@ -243,16 +244,22 @@ def shop_with(source, steps, caller, role="server"):
 def test_job_on_a_later_page_acts_as_on_the_first(steps, results, added, caller):
     for source in ("Order.all()", *FILTERS):
         store, secret, cursor = shop_with(source, steps, caller)
-        store.data("Account(1).update({ balance: 500 })")
+        # A user's function gets no data that is later than its first page.
+        balance = (
+            0 if caller == TOKEN else store.data("Account(1).update({ balance: 500 }).balance")
+        )
 
-        assert store.data("job(c)", secret, c=cursor) == results, source
-        assert store.data("Account(1).balance") == 500 + added, source
+        if caller == TOKEN and source in FROZEN:
+            assert store.error("job(c)", secret, c=cursor) == "outdated_page", source
+        else:
+            assert store.data("job(c)", secret, c=cursor) == results, source
+            assert store.data("Account(1).balance") == balance + added, source
 
 
 @pytest.mark.parametrize("role", ["server", "clerk"])
 @pytest.mark.parametrize("source", FILTERS)
 def test_job_in_a_function_fails_if_its_filter_now_excludes_a_document(source, role):
-    store, secret, cursor = shop_with(source, "o.update({ paid: true }).credit", TOKEN, role)
+    store, secret, cursor = shop_with(source, "o.update({ paid: true }).paid", TOKEN, role)
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
     response = store.query("job(c)", secret, c=cursor)
@@ -267,9 +274,12 @@ def test_job_in_a_function_can_empty_its_set(source, role):
     store, secret, cursor = shop_with(source, "o.delete(); Set.paginate(cursor); null", TOKEN, role)
     store.data("[1, 2].forEach(id => Order(id).delete())")
 
-    store.data("job(c)", secret, c=cursor)
+    found = store.query("job(c)", secret, c=cursor)["data"]
 
-    assert store.data("Order.all().count()") == 0
+    if "order(" in source or source in FROZEN:  # Its page depends on the deleted documents.
+        assert (found["code"], store.data("Order.all().count()")) == ("outdated_page", 2)
+    else:
+        assert store.data("Order.all().count()") == 0
 
 
 def without_time(cursor):
@@ -280,21 +290,19 @@ def without_time(cursor):
 @pytest.mark.parametrize("steps", ["o.credit", "o.update({ paid: true }).credit"])
 @pytest.mark.parametrize("form", [str, without_time])
 @pytest.mark.parametrize("owner", ["ada", "bob"])
-def test_cursor_of_a_query_that_wrote_shows_only_what_the_filter_accepts(owner, form, steps):
+def test_cursor_of_a_query_that_wrote_shows_only_its_snapshot(owner, form, steps):
     for source in FILTERS:
         store, secret, cursor = shop_with(f"{{ Line.create({{}}); {source} }}", steps, TOKEN)
         store.data(f"Account(1).update({{ owner: '{owner}', balance: 500 }})")
 
         found = store.query("job(c)", secret, c=form(cursor))["data"]
 
-        if (form, steps) == (str, "o.credit"):
+        if form is without_time:
+            assert found["code"] == "invalid_cursor", source
+        elif steps == "o.credit":
             assert found == [0, 0], source
-        elif owner == "ada":
-            assert found == [500, 500], source
         else:
-            assert (found["code"] if type(found) is dict else found) in ([], "outdated_page"), (
-                source
-            )
+            assert found["code"] == "outdated_page", source
 
 
 @pytest.mark.parametrize(
@@ -316,26 +324,10 @@ def test_no_time_can_be_appended_to_a_later_cursor_of_a_function(now):
     store = store_with(shop.replace(".data.map(o => { STEPS })", ".after"))
     store.data("[1, 2, 3].forEach(id => Order.create({ id: id }))")
     secret = store.data(f"{TOKEN}.secret")
-    second = without_time(store.data("job(null)", secret))
+    second = store.data("job(null)", secret)
 
-    for cursor in (second, store.data("job(c)", secret, c=second)):
+    for cursor in (without_time(second), store.data("job(c)", secret, c=second)):
         assert store.error("job(c)", secret, c=f"{cursor}.2999-01-01T00:00:00Z") == "invalid_cursor"
-
-
-def test_time_has_no_signature_while_an_earlier_member_may_resume_the_cursor():
-    store = EngineStore(typechecked=False, feature_level=3)
-    shop = SHOP.replace("SOURCE", f"{{ Line.create({{}}); {OWN}.order(.id) }}")
-    push(store, shop.replace("STEPS", "o.credit").replace("ROLE", "server"))
-    store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
-    store.data("[1, 2, 3, 4].forEach(id => Order.create({ id: id, account: Account(1) }))")
-    secret = store.data(f"{TOKEN}.secret")
-    cursor = store.data("job(null)", secret)
-    store.data("Account(1).update({ owner: 'bob', balance: 500 })")
-    later = store.data('"#{c}.#{Time.now()}"', c=without_time(cursor))
-
-    assert "~" not in cursor
-    assert store.data("job(c)", secret, c=cursor) == [0, 0]
-    assert store.error("job(c)", secret, c=later) == "outdated_page"
 
 
 @pytest.mark.parametrize(
@@ -369,19 +361,19 @@ def test_frozen_pages_are_those_of_the_set_when_it_was_read(afterwards):
         ("Key.create({ role: 'admin' })", f"{OWN}.order(.id)", "o.credit"),
     ],
 )
-def test_frozen_page_fails_if_one_of_its_elements_has_left_the_set(issuer, source, steps):
+def test_frozen_page_shows_its_snapshot_only_to_its_own_caller(issuer, source, steps):
     shop = SHOP.replace("SOURCE", f"{{ Line.create({{}}); {source} }}").replace("STEPS", steps)
     store = store_with(shop.replace("ROLE", "server"))
     store.data("""[1, 2, 3, 4].forEach(id => Order.create({
       id: id, account: Account.create({ id: id, owner: 'ada', balance: 0 })
     }))""")
-    cursor = without_time(store.data("job(null)", store.data(f"{issuer}.secret")))
-    secret = store.data(f"{TOKEN}.secret")
-    assert store.data("job(c)", secret, c=cursor) == [0, 0]
+    secret = store.data(f"{issuer}.secret")
+    cursor = store.data("job(null)", secret)
 
     store.data("Account(3).update({ owner: 'bob', balance: 500 })")
 
-    assert store.error("job(c)", secret, c=cursor) == "outdated_page"
+    assert store.data("job(c)", secret, c=cursor) == [0, 0]
+    assert store.error("job(c)", store.data(f"{TOKEN}.secret"), c=cursor) == "invalid_cursor"
 
 
 @pytest.mark.parametrize(
@@ -394,7 +386,7 @@ def test_frozen_page_fails_if_one_of_its_elements_has_left_the_set(issuer, sourc
         ("compute blocked = (a => a.locked)", "compute closed = (a => a.locked)"),
     ],
 )
-def test_frozen_cursor_ends_when_a_field_of_its_filter_is_gone(before, after):
+def test_frozen_cursor_shows_no_later_data_when_a_field_of_its_filter_is_gone(before, after):
     source = "{ Line.create({}); Order.where(.account.blocked != true).order(.id) }"
     shop = SHOP.replace("SOURCE", source).replace("STEPS", "o.credit").replace("ROLE", "server")
     shop = shop.replace("collection Account {", "collection Account { *: Any\n FIELD\n")
@@ -405,24 +397,24 @@ def test_frozen_cursor_ends_when_a_field_of_its_filter_is_gone(before, after):
     cursor = store.data("job(null)", secret)
 
     push(store, shop.replace("FIELD", after))
+    store.data("Account(1).update({ locked: true, balance: 500 })")
 
-    assert store.error("job(c)", secret, c=cursor) == "invalid_cursor"
+    assert store.data("job(c)", secret, c=cursor) == [0, 0]
 
 
-@pytest.mark.parametrize("form", [str, without_time])
-def test_filter_of_a_function_is_tested_for_every_later_page(form):
+def test_filter_of_a_function_is_tested_for_every_later_page():
     source = f"{{ Line.create({{}}); {OWN}.order(.n, .id) }}"
     skip = "Set.paginate(cursor).after"
     store = store_with(
         SHOP.replace("(SOURCE).paginate(2)", f"({source}).paginate(1)")
         .replace("else Set", f"else if (Account(1).owner == 'ada') {skip} else Set")
-        .replace("STEPS", "o.update({ paid: true }).credit")
+        .replace("STEPS", "o.update({ paid: true }).paid")
         .replace("ROLE", "server")
     )
     store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
     store.data("[1, 2, 3].forEach(id => Order.create({ id: id, account: Account(1) }))")
     secret = store.data(f"{TOKEN}.secret")
-    third = store.data("job(c)", secret, c=form(store.data("job(null)", secret)))
+    third = store.data("job(c)", secret, c=store.data("job(null)", secret))
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
     assert store.error("job(c)", secret, c=third) == "outdated_page"
