@@ -45,6 +45,12 @@ class Session:
         }
         return self._client.post(path, json=body, headers=headers).json()
 
+    def staged_text(self, secret: str) -> str:
+        """Return the contents of the staged schema files."""
+        path = "/schema/1/files?details=true&staged=true"
+        response = self._client.get(path, headers={"authorization": f"Bearer {secret}"})
+        return "".join(response.json()["contents"].values())
+
     def run(self, item: str | Question) -> Any:
         """Return the result of a query that must succeed."""
         answer = self.answer(question_of(item))

@@ -194,11 +194,11 @@ MUTATIONS = (
         test=f"{CHECKS}::test_index_that_is_right_keeps_its_entries_history_and_cursors",
     ),
     Mutation(
-        name="change of a role waits for the commit of a staged schema",
-        file="fql/runtime/staged_view.py",
-        old="    if isinstance(view, StagedView):",
-        new="    if False:",
-        test=f"{LAWS}/test_rules.py::test_change_of_access_is_in_force_or_refused_with_a_remedy",
+        name="query changes a definition while a schema is staged",
+        file="fql/catalog/system_collections.py",
+        old="    if data or replace or doc.coll != SystemCollection.COLLECTION:",
+        new="    if replace or doc.coll != SystemCollection.COLLECTION:",
+        test=f"{LAWS}/test_rules.py::test_acknowledged_change_of_a_definition_is_in_force",
     ),
     Mutation(
         name="unique constraint becomes active before its build",

@@ -29,7 +29,6 @@ from faunadb.fql.runtime.page_time import PageDocuments, PageIsWritten
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.registry import parse_decimal
 from faunadb.fql.runtime.sizes import charge_value
-from faunadb.fql.runtime.staged_view import query_view
 from faunadb.fql.runtime.state import READ, LogLine, Runtime
 from faunadb.fql.runtime.values import NAMED_COLLECTIONS, Collection, Doc, Id, Module
 from faunadb.fql.runtime.view import View
@@ -162,7 +161,7 @@ def _attempt(
 
 def _runtime(program: Program, view: View, context: Context, budget: Budget) -> Runtime:
     compiler = within_budget(program.compiler, budget)
-    rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
+    rt = Runtime(view, context, compiler, budget.steps_max, IndexPlanner())
     rt.predicates = PredicateCache()
     rt.is_on_loop = budget.check_time is not None
     if budget.memory_bytes is not None:

@@ -49,10 +49,18 @@ INDEX_MIN = 32768
 BUILDER_VERSION = 1
 CHECKS_FEATURE_LEVEL = 4
 LEADING_TERMS_MAX = 3  # A lookup that does not give every term of an index can give this many.
-# The documents of a staged schema in `SCHEMA_SOURCE` (see `fql/runtime/staged_view.py`): the ID of
-# the one with the files, and the bits that a definition's own ID takes in the ID of the others.
+# The documents of a staged schema in `SCHEMA_SOURCE` (see `fql/schema_api/staging.py`): their name,
+# which no file can have, the ID of the one with the files, and the bits that a definition's own ID
+# takes in the ID of the others.
+STAGED_NAME = "*staged"
 STAGED_FILES_ID = 0
 STAGED_ID_BITS = 32
+STAGED_COLLECTIONS = (
+    SystemCollection.COLLECTION,
+    SystemCollection.FUNCTION,
+    SystemCollection.ROLE,
+    SystemCollection.ACCESS_PROVIDER,
+)
 COUNTED_TERM_LENGTH_MAX = 1024  # Of a string or bytes. Every version of a total repeats its terms.
 OTHER_TERM: Value = []  # Replaces each term of a total that is not `is_counted_term`.
 # A signature admits a type of number only if it matches. An open object or a literal can too.

@@ -79,10 +79,20 @@ def check_answers(members: Cluster, corpus: Corpus, stage: str, *groups: str) ->
         assert answers["analyzer"] == analyzer_version(DEFAULT_LANGUAGE)
         session.wait_for_builds(questions)
         for question in questions:
-            assert question["answer"] == session.answer(question), question
+            check_answer(session, question)
         wait_for_checks(members)
         for question in questions:  # A repair would have ended the history of an index.
-            assert question["answer"] == session.answer(question), question
+            check_answer(session, question)
+
+
+def check_answer(session: Session, question: dict[str, Any]) -> None:
+    answers = question["answer"], session.answer(question)
+    if "Item.definition.fields" in question.get("query", ""):
+        # Up to version 0.6.0, this query also showed the field that is only staged.
+        assert "stock: Int = 0" in session.staged_text(question["secret"])
+        for answer in answers:
+            answer["data"][1].pop("stock", None)
+    assert answers[0] == answers[1], question
 
 
 def wait_for_checks(members: Cluster) -> None:

@@ -598,15 +598,15 @@ def test_old_confirmation_does_not_cover_the_same_change_again(
 
 
 def test_withdrawn_schema_does_not_stay_staged(shop: Scenario) -> None:
-    """While a schema is staged, queries see its definitions instead of the active ones."""
     shop.set_schema(SCHEMA + "collection Review {}")
     shop.reconcile_once()
-    assert 2 == shop.query("Collection.all().count()").data
+    assert 400 == shop.query('Collection.create({ name: "Manual" })').status
 
     shop.set_schema(SCHEMA)
 
     assert "True" == shop.converge()["status"]
     assert 1 == shop.query("Collection.all().count()").data
+    assert 200 == shop.query('Collection.create({ name: "Manual" })').status
 
 
 def test_own_staged_schema_is_replaced_without_consent(shop: Scenario) -> None:
@@ -620,12 +620,14 @@ def test_own_staged_schema_is_replaced_without_consent(shop: Scenario) -> None:
     assert "internal" not in shop.status()
 
 
-def test_change_of_its_staged_schema_by_a_query_is_not_discarded_silently(shop: Scenario) -> None:
+def test_query_cannot_change_its_staged_schema(shop: Scenario) -> None:
     shop.set_schema(SCHEMA + "collection Review {}")
     shop.reconcile_once()
-    shop.query('Collection.create({ name: "Manual" })')
 
-    assert "another client has staged" in shop.converge()["message"]
+    assert 400 == shop.query('Collection.create({ name: "Manual" })').status
+
+    assert "True" == shop.converge()["status"]
+    assert ["Product", "Review"] == shop.query("Collection.all().map(.name).toArray()").data
 
 
 def test_key_gets_a_new_role_only_after_the_role_is_active(shop: Scenario) -> None:

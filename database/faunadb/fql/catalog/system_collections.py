@@ -5,7 +5,8 @@ the same way as the fields of a user document. The functions in `_CHECKS` cover 
 express: names, function bodies, paths and references.
 
 Note: one query cannot change both a collection's definition and its documents. A new definition
-cannot be used by name until the next query.
+cannot be used by name until the next query. While a schema is staged, only the schema endpoints can
+change a definition, because the commit would overwrite the change or rely on its absence.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -61,14 +62,13 @@ from faunadb.fql.runtime.documents import (
     read,
 )
 from faunadb.fql.runtime.errors import constraint_error, not_supported, query_error
-from faunadb.fql.runtime.staged_view import ACCESS_RULES, active_view, require_unstaged
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.storable import apply_patch, to_stored
 from faunadb.fql.runtime.values import NAMED_COLLECTIONS, Doc
 from faunadb.fql.runtime.view import Document
 from faunadb.model.codec import HashResult
 from faunadb.model.migration_steps import Step
-from faunadb.model.schema import KEYS, SystemCollection
+from faunadb.model.schema import KEYS, STAGED_COLLECTIONS, SystemCollection
 from faunadb.model.values import TRANSACTION_TIME, Ref, Time
 
 Fields = dict[str, Any]
@@ -154,8 +154,7 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
     for action in ("create_with_id", "create") if "id" in data else ("create",):
         check_write_allowed(rt, "create", action, coll)
     subject = SYSTEM_NAMES[SystemCollection(coll)]
-    if coll in ACCESS_RULES:
-        require_unstaged(rt.view, f"create a {subject}")
+    _require_unstaged(rt, coll, f"create a new {subject}")
     doc_id = explicit_id(rt, data, subject)
     stored = to_stored(rt, {key: value for key, value in data.items() if key != "id"})
     if coll == SystemCollection.COLLECTION and data.get("history_days", 0) is None:
@@ -187,13 +186,18 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
     return doc
 
 
-def _changes_computed_field(rt: Runtime, old: Document, stored: Fields) -> bool:
-    """Return whether an update changes a computed field that predicates can read today."""
-    active = rt.schema.collections.get(old.id)
-    before: Any = old.data.get("computed_fields", {})
-    after = stored.get("computed_fields", {})
-    names = active.computed_field_names if active else ()
-    return any(before.get(name) != after.get(name) for name in names)
+def _is_frozen(rt: Runtime, coll: int) -> bool:
+    return rt.schema.is_staged and coll in STAGED_COLLECTIONS and not rt.schema_edit.is_push
+
+
+def _require_unstaged(rt: Runtime, coll: int, change: str) -> None:
+    if _is_frozen(rt, coll):
+        raise query_error(
+            "invalid_schema",
+            f"Cannot {change} while a schema is staged. Run `faunadb schema commit` or "
+            "`faunadb schema abandon`, and repeat the query. `faunadb schema status` shows the "
+            "staged changes.",
+        )
 
 
 def _check_references_later(rt: Runtime, doc: Doc, action: str, subject: str) -> None:
@@ -201,7 +205,7 @@ def _check_references_later(rt: Runtime, doc: Doc, action: str, subject: str) ->
 
     def check(rt: Runtime) -> None:
         document = rt.view.get(doc.coll, doc_id)
-        if document is not None and (failures := reference_failures(rt, doc.coll, document.data)):
+        if document is not None and (failures := reference_failures(rt, document.data)):
             raise constraint_error(action, subject, failures)
 
     doc_id = doc.id
@@ -233,15 +237,10 @@ def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
 
 
 def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
-    """Return the steps that migrate a collection's documents to its new definition.
-
-    The documents have the active definition, even if `old` is the staged one.
-    """
+    """Return the steps that migrate a collection's documents to its new definition."""
     if old.coll != SystemCollection.COLLECTION or rt.schema_edit.is_importing:
         return ()  # An import only creates collections, whose documents need no migration.
-    active = active_view(rt.view).get(old.coll, old.id)
-    before = None if active is None else active.data
-    return plan_migration(rt, stored, before, has_documents=not rt.view.is_empty(old.id))
+    return plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
 
 
 def validate_definition(
@@ -382,6 +381,8 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
     """Merge `data` into a definition or secret, or `replace` all of its fields except `keep`."""
     check_write_allowed(rt, "replace" if replace else "update", "write", doc.coll)
     document = version_to_replace(rt, doc)
+    if data or replace or doc.coll != SystemCollection.COLLECTION:
+        _require_unstaged(rt, doc.coll, f"change {describe_definition(rt, doc)}")
     hidden: dict[str, Any] = {
         key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS
     }
@@ -406,10 +407,10 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
         lambda: [predicate_document(rt, updated, document), pending_document(rt, updated, stored)],
     )
     authorize_expiry(rt, document, data.get("ttl"))
-    if doc.coll in ACCESS_RULES:
-        require_unstaged(rt.view, f"change {describe_definition(rt, doc)}")
-    if doc.coll == SystemCollection.COLLECTION and _changes_computed_field(rt, document, stored):
-        require_unstaged(rt.view, f"change a computed field of {describe_definition(rt, doc)}")
+    if _is_frozen(rt, doc.coll):  # An empty update of a collection only counts its duplicates.
+        rt.view.catalog.recount_duplicates(rt.schema.collections[document.id])
+        record_write(rt)
+        return updated
     if doc.coll == SystemCollection.CREDENTIAL:
         stored = hash_password(rt, stored)
     if doc.coll == SystemCollection.FUNCTION:
@@ -493,8 +494,7 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
     check_write_allowed(rt, "delete", "delete", doc.coll)
     document = version_to_replace(rt, doc)
     authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
-    if doc.coll in ACCESS_RULES:
-        require_unstaged(rt.view, f"delete {describe_definition(rt, doc)}")
+    _require_unstaged(rt, doc.coll, f"delete {describe_definition(rt, doc)}")
     rt.schema_edit.former_names |= _names(document)
     if doc.coll == SystemCollection.ROLE:
         check = partial(check_role_unused, name=str(document.data["name"]))

@@ -51,7 +51,7 @@ def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
     role = data.get("role")
     if role is not None:
         if rt.context.role != "admin":  # The checks below need the role's privileges.
-            failures += reference_failures(rt, SystemCollection.FUNCTION, data)
+            failures += reference_failures(rt, data)
         if role == "admin" and rt.context.role != "admin":
             verb = "create a function with admin permissions using the server role"
             if old is not None:
@@ -95,7 +95,7 @@ def _collection_code(data: Fields) -> dict[str, list[Any]]:
 
 def _can_grant_privileges(rt: Runtime, role: str) -> bool:
     """Return whether a user-defined role can grant access, which normally only admins can."""
-    written = find_definition(rt, SystemCollection.ROLE, role)  # It may be new or staged.
+    written = find_definition(rt, SystemCollection.ROLE, role)  # It may be new.
     versions = (rt.schema.roles.get(role, {}), {} if written is None else written.data)
     return any(
         privilege["resource"] in _ACCESS_CONTROL_COLLECTIONS
@@ -112,7 +112,7 @@ def _parse_function(text: str) -> None:
         raise InvalidQuery(problem)
 
 
-def reference_failures(rt: Runtime, referrer: int, data: Fields) -> list[ConstraintFailure]:
+def reference_failures(rt: Runtime, data: Fields) -> list[ConstraintFailure]:
     """Return a failure if the role or database that a function or key names does not exist.
 
     The role of a key for a child database is defined in that database, and is not checked.
@@ -121,10 +121,6 @@ def reference_failures(rt: Runtime, referrer: int, data: Fields) -> list[Constra
     name = data.get(field)
     if name is None or (field == "role" and name in BUILT_IN_ROLES):
         return []
-    if referrer == SystemCollection.KEY and rt.schema.is_staged and field == "role":
-        # A key takes effect at once, whatever the staged schema does to its role.
-        text = f"The active schema has no role `{name}`. If it is staged, commit the schema first."
-        return [] if name in rt.schema.roles else [(((field,),), text)]
     coll = SystemCollection.ROLE if field == "role" else SystemCollection.DATABASE
     if find_definition(rt, coll, name) is not None:
         return []

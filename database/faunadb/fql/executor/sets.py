@@ -92,7 +92,6 @@ from faunadb.fql.runtime.reading import (
     Wanted,
     WideBatch,
 )
-from faunadb.fql.runtime.staged_view import require_active_rules
 from faunadb.fql.runtime.state import READ, Runtime
 from faunadb.fql.runtime.values import ELEMENTS_MAX, PAGE_SIZE, Doc, SetValue
 from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows
@@ -189,8 +188,6 @@ class AllSet(SetValue):
             return None
         if self.coll in ADMIN_ONLY_COLLECTIONS:
             rt.on_admin_data()
-        if rt.may_write:
-            require_active_rules(rt.view, self.coll)
         lower = None if self.lower is None else Bound((), self.lower)
         upper = None if self.upper is None else Bound((), self.upper)
         if after is not None:

@@ -24,13 +24,12 @@ from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.fsl.to_definition import Fields, item_to_definition
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
-from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
 from faunadb.model.limits import NAME_CHARACTERS_MAX
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import STAGED_NAME, SystemCollection
 from faunadb.text import MESSAGE
 
 MAIN = "main.fsl"
@@ -134,7 +133,7 @@ def stored_files(rt: Runtime) -> Files:
     return {
         str(source.data["name"]): str(source.data["content"])
         for source in sources
-        if source.data["name"] != STAGED
+        if source.data["name"] != STAGED_NAME
     }
 
 
@@ -142,7 +141,9 @@ def source_document_ids(rt: Runtime) -> dict[str, int]:
     """Return the ID of the document that stores each file, by name."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     return {
-        str(source.data["name"]): source.id for source in sources if source.data["name"] != STAGED
+        str(source.data["name"]): source.id
+        for source in sources
+        if source.data["name"] != STAGED_NAME
     }
 
 

@@ -24,7 +24,6 @@ from faunadb.fql.runtime.chosen_times import require_call_time
 from faunadb.fql.runtime.context import ReadTime
 from faunadb.fql.runtime.errors import NotIndexable, null_access, query_error
 from faunadb.fql.runtime.page_time import PageTime, on_page, pinned, unpinned
-from faunadb.fql.runtime.staged_view import ACCESS_RULES, StagedView, require_active_rules
 from faunadb.fql.runtime.state import READ, Runtime
 from faunadb.fql.runtime.values import (
     NAMED_COLLECTIONS,
@@ -183,8 +182,6 @@ def _fetch(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     document: Document | None
     if doc.coll in ADMIN_ONLY_COLLECTIONS:
         rt.on_admin_data()
-    if rt.may_write and doc.coll in ACCESS_RULES:
-        require_active_rules(rt.view, doc.coll)
     if doc.cause:
         document = None
     elif doc.name is not None and not doc.id:
@@ -433,8 +430,6 @@ def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
     if document.coll == SystemCollection.COLLECTION:
         redefined = rt.redefined.get((document.coll, document.id))
         definition = redefined or rt.schema.collections.get(document.id)
-        if definition is not None and definition.staged and isinstance(rt.view, StagedView):
-            definition = definition.staged.declared
         _add_collection_status(definition, fields)
     return fields
 

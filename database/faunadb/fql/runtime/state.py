@@ -97,6 +97,7 @@ class SchemaEdit:
     # The fields that each of `Runtime.redefined` had before the query, or None if it is new.
     previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
     former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
+    is_push: bool = False  # True in a request to the schema endpoints.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
 
 

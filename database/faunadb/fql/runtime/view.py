@@ -9,7 +9,7 @@ Note: an `at` argument is a past timestamp in microseconds, from the FQL express
 None selects the query's own snapshot, including its buffered writes.
 """
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, Self
 
@@ -273,21 +273,16 @@ class Catalog(Protocol):
         """Delete a definition or secret from the `SystemCollection` `coll`."""
         ...
 
-    def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
-        """Return the lowest ID for a new definition in `coll` that is unused and not in `taken`."""
+    def next_definition_id(self, coll: int) -> int:
+        """Return the lowest ID for a new definition in `coll` that is unused."""
         ...
 
     def staging(self) -> AbstractContextManager[None]:
         """Stage the definitions written inside the `with` block and start their index builds."""
         ...
 
-    def stage_collection(
-        self, doc_id: int, data: Fields | None, steps: Sequence[Step]
-    ) -> CollectionDefinition:
-        """Replace the staged definition of an active collection, or remove it if `data` is None.
-
-        Start its index builds, and return the active definition with the staged one attached.
-        """
+    def recount_duplicates(self, coll: CollectionDefinition) -> None:
+        """Queue the searches for duplicates in the active and staged constraints of `coll`."""
         ...
 
     def discard_staged(self) -> None:

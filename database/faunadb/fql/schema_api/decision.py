@@ -18,13 +18,12 @@ from faunadb.fql.fsl.to_definition import Fields, path_text
 from faunadb.fql.migrations.statements import parse_statements, unapplied
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.documents import lookup
-from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
 from faunadb.fql.schema_api.field_readers import FieldReaders, indexes_of
 from faunadb.fql.schema_warnings.duplicates import Duplicates
 from faunadb.model.migration_steps import Move
-from faunadb.model.schema import CollectionDefinition, SystemCollection
+from faunadb.model.schema import STAGED_NAME, CollectionDefinition, SystemCollection
 
 
 class DataLoss(msgspec.Struct, frozen=True):
@@ -43,7 +42,9 @@ class DataLoss(msgspec.Struct, frozen=True):
 def find_data_loss(rt: Runtime, changes: Sequence[Change]) -> list[DataLoss]:
     """Return those `changes` of the active schema that discard data."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
-    pushed_us = max((each.ts or 0 for each in sources if each.data["name"] != STAGED), default=0)
+    pushed_us = max(
+        (each.ts or 0 for each in sources if each.data["name"] != STAGED_NAME), default=0
+    )
     readers = FieldReaders(rt, changes)
     losses = []
     for change in changes:

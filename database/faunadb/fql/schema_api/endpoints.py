@@ -14,6 +14,7 @@ import msgspec
 
 from faunadb.errors import Forbidden, QueryError
 from faunadb.fql.auth.access_providers import find_provider, parse_jwt_claims, token_database
+from faunadb.fql.catalog import system_collections
 from faunadb.fql.fsl.files import (
     Change,
     Files,
@@ -43,11 +44,9 @@ from faunadb.fql.schema_api.items import KINDS, get_item, list_items, with_item,
 from faunadb.fql.schema_api.staging import (
     Rename,
     abandon,
-    apply_renames,
     background_builds,
     changes_of_active,
     commit,
-    implied_renames,
     stage,
     staged_files,
     staged_renames,
@@ -131,6 +130,7 @@ def handle_schema_request(
     # may only read, because its writes are discarded.
     rt = Runtime(view, context, compiler, steps_left=steps)
     rt.context = context.child(role="admin")
+    rt.schema_edit.is_push = True
     if request.action in ("commit", "abandon"):
         (commit if request.action == "commit" else abandon)(rt)
         return SchemaResponse(200, _with_warnings(rt, {}), changed=True)
@@ -201,7 +201,9 @@ def _handle_item(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
         deleted = {**(get_item(rt, before, kind, name) or {}), "definition": None}
         _activate(rt, after)
         return SchemaResponse(200, _with_warnings(rt, deleted), changed=True)
-    apply_renames(rt, renames)
+    if renames:  # The files alone would delete the definition, and create another.
+        renamed = Doc(KINDS[kind][0], 0, name=name)
+        system_collections.update(rt, renamed, {"name": new_name}, replace=False)
     _activate(rt, after)
     item = get_item(rt, after, kind, new_name) or {}
     return SchemaResponse(200, _with_warnings(rt, item), changed=rt.writes > 0)
@@ -209,7 +211,6 @@ def _handle_item(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
 
 def _activate(rt: Runtime, files: Files) -> None:
     """Apply and store the files, and abandon any staged schema."""
-    apply_renames(rt, implied_renames(rt, files))
     apply_files(rt, files)
     store_files(rt, files)
     if rt.schema.is_staged:
@@ -266,11 +267,9 @@ def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
     check_file_names(after)
     rt.charge(sum(map(len, after.values())) // 4)
     if request.action in ("diff", "validate"):
-        renames = implied_renames(rt, after)
-        body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff, renames)}
+        body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff, ())}
         if request.details:
             body["staged_schema"] = _compare_with_staged(rt, after)
-        apply_renames(rt, renames)
         if request.details:
             body |= _validate_with_details(rt, after)
         else:

@@ -1,17 +1,20 @@
 """Staged schemas: staging, status, commit and abandonment.
 
-The staged files are stored in one hidden document, and each definition that differs from the active
-one in another (`runtime/staged_view.py`). Queries that change the schema meanwhile change those
-definitions, so the active schema stays as it is until the commit. Each collection also stores its
-staged definition next to the active one, and the staged indexes are built in the background
-(`store/catalog/staging.py`). A commit activates the staged definitions once all indexes are built.
+A staged schema consists of hidden documents among the schema files, whose `name` is `STAGED_NAME`.
+One has the staged `files`. Each definition that differs from the active one has another:
 
-Note: files identify a definition by its name, and cannot express a rename. A commit therefore uses
-the staged definitions, and a push repeats the staged renames that its files agree with.
+    ID      system collection << STAGED_ID_BITS | the ID of the definition
+    fields  item: the definition's name, definition: its fields, unless it is deleted
+
+Queries see none of them, and cannot change the active definitions until the commit. Each collection
+also stores its staged definition next to the active one, and the staged indexes are built in the
+background (`store/catalog/staging.py`). A commit activates the definitions once all are built.
+
+Note: up to version 0.6.0, queries could change and rename staged definitions, which the files do
+not show. A commit and its diff therefore use the definitions.
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 
 from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
@@ -26,20 +29,17 @@ from faunadb.fql.fsl.files import (
 )
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.errors import constraint_error
-from faunadb.fql.runtime.staged_view import (
-    STAGED,
-    STAGED_COLLECTIONS,
-    query_view,
-    stage_definition,
-    staged_definitions,
-)
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
 from faunadb.fql.schema_api.apply import apply_files, check_push, store_files
 from faunadb.fql.schema_warnings.duplicates import added_constraints
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
+    STAGED_COLLECTIONS,
     STAGED_FILES_ID,
+    STAGED_ID_BITS,
+    STAGED_NAME,
+    Bound,
     CollectionDefinition,
     Document,
     IndexDefinition,
@@ -53,21 +53,13 @@ Rename = tuple[DefinitionKey, DefinitionKey]  # The old and the new key.
 _SOURCES = SystemCollection.SCHEMA_SOURCE
 
 
-@contextmanager
-def _staged_definitions(rt: Runtime) -> Iterator[None]:
-    """Read the staged definitions inside the `with` block, as a query does."""
-    active = rt.view
-    rt.view = query_view(rt.view)
-    try:
-        yield
-    finally:
-        rt.view = active
-
-
 def staged_files(rt: Runtime) -> Files:
-    """Return the files of the staged schema, patched with the changes that queries have made."""
-    with _staged_definitions(rt):
-        return patched_files(_pushed_files(rt), live_definitions(rt))
+    """Return the files that define the staged schema."""
+    changes = list(_staged_changes(rt))
+    replaced = {_key(old) for old, _ in changes if old}
+    kept = {key: data for key, data in live_definitions(rt).items() if key not in replaced}
+    staged = {_key(new): new.data for _, new in changes if new}
+    return patched_files(_pushed_files(rt), kept | staged)
 
 
 def _pushed_files(rt: Runtime) -> Files:
@@ -79,10 +71,14 @@ def _pushed_files(rt: Runtime) -> Files:
 
 def _staged_changes(rt: Runtime) -> Iterator[tuple[Document | None, Document | None]]:
     """Yield the active and the staged version of each definition that the staged schema changes."""
-    for coll in STAGED_COLLECTIONS if rt.schema.is_staged else ():
-        for doc_id, staged in staged_definitions(rt.view, coll).items():
-            rt.charge(READ_STEPS)
-            yield rt.view.get(coll, doc_id), staged
+    if not rt.schema.is_staged:
+        return
+    for record in list(rt.view.scan(_SOURCES, lower=Bound(id=1 << STAGED_ID_BITS))):
+        rt.charge(READ_STEPS)
+        coll, doc_id = divmod(record.id, 1 << STAGED_ID_BITS)
+        data = record.data.get("definition")
+        staged = Document(coll, doc_id, record.ts, data) if isinstance(data, dict) else None
+        yield rt.view.get(coll, doc_id), staged
 
 
 def _key(definition: Document) -> DefinitionKey:
@@ -118,50 +114,26 @@ def background_builds(rt: Runtime) -> list[str]:
 
 
 def staged_renames(rt: Runtime) -> list[Rename]:
-    """Return the renames that queries have added to the staged schema."""
+    """Return the renames in a schema that was staged by version 0.6.0 or earlier."""
     pairs = ((_key(old), _key(new)) for old, new in _staged_changes(rt) if old and new)
     return [(old, new) for old, new in pairs if old != new]
 
 
-def implied_renames(rt: Runtime, files: Files) -> list[Rename]:
-    """Return the staged renames without which a push of `files` would delete a definition."""
-    renames = staged_renames(rt)
-    if not renames:
-        return []
-    pushed = parse_files(files).definitions
-    active = live_definitions(rt)
-    return [
-        (old, new)
-        for old, new in renames
-        if old not in pushed and new in pushed and new not in active
-    ]
-
-
-def apply_renames(rt: Runtime, renames: Sequence[Rename]) -> None:
-    """Rename active definitions, keeping their documents."""
-    for (coll, old), (_, new) in renames:
-        system_collections.update(rt, Doc(coll, 0, name=old), {"name": new}, replace=False)
-
-
 def stage(rt: Runtime, files: Files) -> None:
     """Validate the files as a push does, and make them the staged schema."""
-    # Files cannot express `data`, so a push keeps it.
-    staged = {_key(new): new.data.get("data") for _, new in _staged_changes(rt) if new}
     before = _all_definitions(rt)
     with rt.view.catalog.staging():
-        apply_renames(rt, implied_renames(rt, files))
         apply_files(rt, files)
         after = _all_definitions(rt)
     _delete_staged_documents(rt)
     for (coll, doc_id), data in (before | after).items():
-        name = str(data["name"])
         new = after.get((coll, doc_id))
-        if new is not None and (coll, name) in staged:
-            new = {key: value for key, value in new.items() if key != "data"}
-            new |= {} if staged[coll, name] is None else {"data": staged[coll, name]}
         if encode_value(new) != encode_value(before.get((coll, doc_id))):
-            stage_definition(rt.view, coll, doc_id, name, new)
-    fields: Fields = {"name": STAGED, "files": {**files}}
+            record: Fields = {"name": STAGED_NAME, "item": data["name"]}
+            if new is not None:
+                record["definition"] = new
+            rt.view.catalog.put_definition(_SOURCES, coll << STAGED_ID_BITS | doc_id, record)
+    fields: Fields = {"name": STAGED_NAME, "files": {**files}}
     rt.view.catalog.put_definition(_SOURCES, STAGED_FILES_ID, fields)
 
 
@@ -242,14 +214,15 @@ def _activate_definitions(rt: Runtime) -> None:
     """Write the staged definitions, repeating the checks that depend on more than the schema."""
     changes = list(_staged_changes(rt))
     roles = {old[1]: new[1] for old, new in staged_renames(rt) if old[0] == SystemCollection.ROLE}
-    with _staged_definitions(rt):
-        steps = [_migration_steps(rt, old, new) for old, new in changes]
-    for (old, new), migration in zip(changes, steps, strict=True):
+    # A migration can refer to a collection by its new name, so new names are written first.
+    changes.sort(key=lambda pair: len({_key(one) if one else None for one in pair}) == 1)
+    for old, new in changes:
         if old is not None and old.coll == SystemCollection.COLLECTION and rt.context.protected:
             _check_protection(old, new)
         if new is not None:
             before = None if old is None else old.data
-            system_collections.write(rt, Doc(new.coll, new.id), new.data, migration, before)
+            steps = _migration_steps(rt, old, new)
+            system_collections.write(rt, Doc(new.coll, new.id), new.data, steps, before)
         elif old is not None:
             rt.view.catalog.delete_definition(old.coll, old.id)
             rt.redefined[old.coll, old.id] = None
@@ -259,12 +232,12 @@ def _activate_definitions(rt: Runtime) -> None:
             system_collections.check_role_unused(rt, _key(old)[1])
 
 
-def _migration_steps(rt: Runtime, old: Document | None, new: Document | None) -> Sequence[Step]:
+def _migration_steps(rt: Runtime, old: Document | None, new: Document) -> Sequence[Step]:
     """Return the steps with which the staged indexes were built.
 
     A collection that was empty when it was staged has none, but may have documents by now.
     """
-    if old is None or new is None or old.coll != SystemCollection.COLLECTION:
+    if old is None or old.coll != SystemCollection.COLLECTION:
         return ()
     active = rt.schema.collections[old.id]
     if active.staged is not None and len(active.staged.migrations) > len(active.migrations):
@@ -291,7 +264,7 @@ def abandon(rt: Runtime) -> None:
 
 def _delete_staged_documents(rt: Runtime) -> None:
     for source in list(rt.view.scan(_SOURCES)):
-        if source.data["name"] == STAGED:
+        if source.data["name"] == STAGED_NAME:
             rt.view.catalog.delete_definition(_SOURCES, source.id)
 
 

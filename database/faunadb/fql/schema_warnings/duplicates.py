@@ -75,7 +75,7 @@ def added_constraints(rt: Runtime) -> Iterator[tuple[CollectionDefinition, Index
     """Yield the unique constraints that the transaction adds to existing collections."""
     for coll in rt.redefined.values():
         if coll is not None and (active := rt.schema.collections.get(coll.id)) is not None:
-            for index in coll.staged_constraints or coll.constraints_added_to(active):
+            for index in coll.constraints_added_to(active):
                 yield coll, index
 
 

@@ -5,7 +5,6 @@ Only the definitions that it wrote are examined, so a push of unchanged files ha
 
 from collections.abc import Iterator
 
-from faunadb.fql.runtime.staged_view import StagedView
 from faunadb.fql.runtime.state import LogLine, Runtime
 from faunadb.fql.schema_warnings.duplicates import duplicate_warnings
 from faunadb.fql.schema_warnings.removals import removal_warnings
@@ -32,8 +31,6 @@ def _warnings(rt: Runtime, *, is_push: bool) -> Iterator[str]:
     written = [number for coll, number in rt.redefined if coll == SystemCollection.COLLECTION]
     if not (written or (is_push and rt.redefined)):
         return
-    if isinstance(rt.view, StagedView):
-        yield "A schema is staged, so this change takes effect only with `faunadb schema commit`."
     yield from duplicate_warnings(rt)
     types = written_types(rt)
     for number in written:

@@ -43,7 +43,7 @@ def catalog_changes(
         after = {} if state.deleted else mvcc.decode_fields(entry.raw, None)
         if coll != SystemCollection.SCHEMA_SOURCE or not doc_id >> STAGED_ID_BITS:
             yield _change(AUDITED[coll], doc_id, before, after, schema)
-        elif after:  # see `fql/runtime/staged_view.py`
+        elif after:  # see `fql/schema_api/staging.py`
             verb = "write" if "definition" in after else "delete"
             yield Change(f"staged_{AUDITED[doc_id >> STAGED_ID_BITS]}.{verb}", str(after["item"]))
 

@@ -11,7 +11,7 @@ version, which conflicts with every transaction that read the old one (safety ru
 `docs/internals/safety.md`).
 """
 
-from collections.abc import Collection, Container, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import count, islice
 
 from faunadb.errors import QueryError
@@ -190,8 +190,8 @@ def _all_steps(before: Fields, steps: Sequence[Step]) -> list[Value]:
     return all_steps
 
 
-def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) -> int:
-    """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
+def free_definition_id(buffer: Buffer, coll: int) -> int:
+    """Return the lowest ID that no definition in `coll` has ever used."""
     if coll == SystemCollection.DATABASE:
         return allocate_database_number(buffer)
     if not bumps_schema(coll):
@@ -205,7 +205,7 @@ def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) ->
                 "this database. Create it in another database.",
             )
         own = keys.document_prefix(buffer.scope, coll, number)
-        if number in taken or not buffer.is_never_written(own, keys.after(own)):
+        if not buffer.is_never_written(own, keys.after(own)):
             continue
         documents = keys.collection_prefix(buffer.scope, number)
         if coll != SystemCollection.COLLECTION or buffer.is_never_written(

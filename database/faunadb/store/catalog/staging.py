@@ -3,8 +3,8 @@
 A staged push runs like an ordinary push in a query of its own, and most of its writes are then
 discarded. Two things remain. Each existing collection stores its future definition next to the
 active one, so that the new indexes are built and maintained. Indexes that were small enough to be
-built immediately keep their entries. A query that changes a collection meanwhile replaces its
-staged definition. A commit writes the definitions, which find their indexes ready.
+built immediately keep their entries. A commit writes the definitions, which find their indexes
+ready.
 
 Note: staged migration steps have no timestamp. They get that of the committing transaction.
 """
@@ -19,12 +19,9 @@ from faunadb.store.schema import FLOOR, STAGED, STEPS
 from faunadb.store.writes.buffer import Buffer
 
 
-def staged_version(base: Version, written: Fields | None) -> bytes:
-    """Return the collection definition `base` with `written`, if any, as its staged definition."""
+def staged_version(base: Version, written: Fields) -> bytes:
+    """Return the collection definition `base` with `written` as its staged definition."""
     before = mvcc.decode_fields(base.raw, base.ts)
-    before.pop(STAGED, None)
-    if written is None:
-        return mvcc.encode_version(before, None)
     staged = {name: value for name, value in written.items() if name != FLOOR}
     items = staged.get(STEPS)
     if isinstance(items, list):

@@ -9,7 +9,7 @@ The writer has no state of its own. The view therefore need not keep it, which a
 cycle that would keep the buffer alive until the next garbage collection.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import starmap
 from typing import Protocol, Self
@@ -37,7 +37,7 @@ from faunadb.store.catalog.definitions import (
     prepare_collection,
     stored_collections,
 )
-from faunadb.store.catalog.duplicates import duplicate_holders, find_constraint
+from faunadb.store.catalog.duplicates import duplicate_holders, find_constraint, queue_search
 from faunadb.store.catalog.index_backfill import StepLimits, backfill_step
 from faunadb.store.catalog.index_builds import CHECK, BuildStep, build_position, end_build
 from faunadb.store.catalog.index_check import check_step
@@ -47,7 +47,6 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.meter import meter_of
 from faunadb.store.schema import (
     SCHEMA_BYTES_MAX,
-    STAGED_SCHEMA_BYTES_MAX,
     bumps_schema,
     collection_definition,
     definition_bytes,
@@ -115,12 +114,20 @@ class CatalogWriter[ViewT: DocumentView]:
         """
         view = self._view
         buffer = self._buffer
-        # A schema source can hold a staged definition (`fql/runtime/staged_view.py`).
-        staged = data.get("definition") if coll == SystemCollection.SCHEMA_SOURCE else None
-        check_metadata_size(coll, (staged if isinstance(staged, dict) else data).get("data"))
+        check_metadata_size(coll, data.get("data"))
         buffer.is_audited |= coll in AUDITED
         if coll == SystemCollection.COLLECTION:
-            data = self._prepared(doc_id, data, steps, staging=buffer.is_staging)
+            # A new index needs a check too, for as long as an earlier release could write it.
+            builder = BUILDER_VERSION if view.feature_level() >= CHECKS_FEATURE_LEVEL else 0
+            data = prepare_collection(
+                buffer,
+                self._compute,
+                doc_id,
+                data,
+                steps,
+                builder=builder,
+                staging=buffer.is_staging,
+            )
         ttl_field = data.get("ttl")
         ttl = ttl_field if isinstance(ttl_field, Time) else None
         if coll == SystemCollection.DATABASE and view.get(coll, doc_id) is None:
@@ -143,18 +150,9 @@ class CatalogWriter[ViewT: DocumentView]:
         """Return the changes so far that belong in the audit log."""
         return tuple(catalog_changes(self._buffer, self._written, self._view.schema))
 
-    def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
-        """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
-        return free_definition_id(self._buffer, coll, taken)
-
-    def _prepared(
-        self, doc_id: int, data: Fields, steps: Sequence[Step], *, staging: bool
-    ) -> Fields:
-        # A new index needs a check too, for as long as an earlier release could write it.
-        builder = BUILDER_VERSION if self._view.feature_level() >= CHECKS_FEATURE_LEVEL else 0
-        return prepare_collection(
-            self._buffer, self._compute, doc_id, data, steps, builder=builder, staging=staging
-        )
+    def next_definition_id(self, coll: int) -> int:
+        """Return the lowest ID that no definition in `coll` has ever used."""
+        return free_definition_id(self._buffer, coll)
 
     def _write_definition(self, coll: int, doc_id: int, raw: bytes | None) -> None:
         """Buffer the encoded definition `raw`, or a deletion if it is None."""
@@ -165,19 +163,19 @@ class CatalogWriter[ViewT: DocumentView]:
             state = self._written[prefix] = WrittenDocument(buffer.current(prefix))
         state.deleted = raw is None
         before = buffer.own.get(prefix) or state.base
-        self._count_growth(coll, before.raw if before else b"", raw or b"", SCHEMA_BYTES_MAX)
+        self._count_growth(coll, before.raw if before else b"", raw or b"")
         never_stored = raw is None and (state.base is None or state.base.deleted)
         state.replace(
             buffer, prefix, None if never_stored else Entry(raw or mvcc.DELETED, None), {}, {}
         )
         buffer.schema_changed |= bumps_schema(coll)
 
-    def _count_growth(self, coll: int, before: bytes, after: bytes, limit_bytes: int) -> None:
+    def _count_growth(self, coll: int, before: bytes, after: bytes) -> None:
         """Raise `value_too_large` if a changed definition makes the schema exceed the limit."""
         growth = definition_bytes(coll, after) - definition_bytes(coll, before)
         self._buffer.schema_growth_bytes += growth
         size_bytes = self._view.schema.size_bytes + self._buffer.schema_growth_bytes
-        if growth > 0 and size_bytes > limit_bytes:
+        if growth > 0 and size_bytes > SCHEMA_BYTES_MAX:
             raise QueryError("value_too_large", _SCHEMA_TOO_LARGE)
 
     # ------------------------------------------------------------ staged schemas
@@ -210,23 +208,13 @@ class CatalogWriter[ViewT: DocumentView]:
         discard_staged(buffer)
         buffer.write(staged)
 
-    def stage_collection(
-        self, doc_id: int, data: Fields | None, steps: Sequence[Step]
-    ) -> CollectionDefinition:
-        """Replace the staged definition of an active collection, or remove it if `data` is None.
-
-        Return the active definition with the staged one attached.
-        """
-        buffer = self._buffer
-        if data is not None:
-            data = self._prepared(doc_id, data, steps, staging=True)
-        prefix = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, doc_id)
-        base = buffer.visible(prefix)
-        assert base is not None, "the collection is in the active schema"
-        raw = staged_version(base, data)
-        self._count_growth(SystemCollection.COLLECTION, base.raw, raw, STAGED_SCHEMA_BYTES_MAX)
-        buffer.write([(prefix, Entry(raw, None))])
-        return collection_definition(doc_id, mvcc.decode_fields(raw, None))
+    def recount_duplicates(self, coll: CollectionDefinition) -> None:
+        """Queue the searches for duplicates in the active and staged constraints of `coll`."""
+        active = (index for index in coll.constraints if index.duplicates != 0)
+        for index in (*active, *coll.staged_constraints):
+            if index.status is IndexStatus.COMPLETE:  # Any other is searched by its build.
+                queue_search(self._buffer, index)
+        self._buffer.schema_changed = True  # Clients read the status again for a new version.
 
     def discard_staged(self) -> None:
         """Remove the staged definitions of all collections."""

@@ -40,7 +40,7 @@ class Purge:
     async def _step(self, client: DatabaseClient, root: Connection) -> None:
         path, offset = self._pending[-1]
         size = self._size
-        # While a schema is staged, a query neither lists nor deletes the active access providers.
+        # While a schema is staged, a query cannot delete access providers.
         if (await client.get_schema(root, path, "staged/status"))["status"] != "none":
             await client.post_schema(root, path, "staged/abandon?force=true", {})
         if (await client.query(root, path, DELETE_ACCESS, size=size))["data"] == size:

@@ -431,20 +431,6 @@ def test_migration_that_displaces_values_needs_confirmation(server: Server) -> N
     assert 1.5 == server.store.data("A.all().first()!.price")
 
 
-def test_staged_deletion_is_distinguished_from_a_rename(server: Server) -> None:
-    server.push("collection A {}\ncollection B {}")
-    server.run("push", "--stage")
-    server.store.data("Collection.byName('A')!.update({ name: 'C' })")
-    server.store.data("Collection.byName('B')!.delete()")
-    server.store.data("Collection.create({ name: 'B' })")
-
-    output = server.run("commit", status=1)
-
-    assert ["  - delete collection `B` and its documents"] == [
-        line for line in output.splitlines() if line.startswith("  - delete")
-    ]
-
-
 def test_push_does_not_apply_more_than_was_shown(server: Server) -> None:
     server.push(PLAIN)
     server.before = lambda request: (
@@ -524,7 +510,8 @@ def test_push_does_not_discard_another_staged_schema(large: Server) -> None:
 @pytest.mark.parametrize("verb", ["push", "commit"])
 def test_change_during_the_build_is_not_committed(large: Server, verb: str) -> None:
     large.push(INDEXED, "--stage")
-    large.while_sleeping = lambda: (large.build(), large.store.data("A.definition.delete()"))
+    other = SchemaRequest("update", (("main.fsl", "collection B {}"),), staged=True)
+    large.while_sleeping = lambda: (large.build(), large.store.schema(other))
 
     assert "the schema changed" in large.run(verb, "--yes", status=1)
     assert {"main.fsl": PLAIN} == large.active()

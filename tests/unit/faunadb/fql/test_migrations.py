@@ -236,19 +236,6 @@ def test_new_index_serves_historical_reads_of_small_collections() -> None:
         store.data(f"{past}C.byA(5).count()")
 
 
-def test_index_that_a_query_adds_to_the_staged_schema_delays_the_commit(large: RealStore) -> None:
-    large.schema("update", OLD + "collection Next {}", staged=True)
-    add = 'C.definition.update({ indexes: { sorted: { values: [{ field: ".b" }] } } })'
-    assert "building" == large.data(f"{add}.indexes.sorted.status")
-    assert "pending" == large.schema("status").body["status"]
-    large.data("C.create({ a: 0, b: -1 }).id")
-    large.build()
-    with pytest.raises(QueryError, match="`sorted` does not exist"):
-        large.data("C.sorted()")
-    large.schema("commit")
-    assert [MANY + 2, -1] == large.data("[C.sorted().count(), C.sorted().first()!.b]")
-
-
 @pytest.mark.parametrize("staged", [True, False])
 def test_push_replaces_the_backfill_of_the_staged_schema(staged: bool) -> None:
     store = RealStore()

@@ -1,10 +1,14 @@
-"""Changes of collections that queries make while a schema is staged. They join that schema."""
+"""Queries while a schema is staged. They read the active definitions, and cannot change them."""
 
 import re
 from typing import Any
 
 import pytest
 
+from faunadb.fql.catalog.system_collections import update
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.values import Doc
+from faunadb.fql.schema_api import staging
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from support.fql.engine_store import EngineStore
 
@@ -42,118 +46,79 @@ def store() -> EngineStore:
     return store
 
 
-# The change, a query that observes it, its caller, and its outcome without and with the change.
-CHANGES = [
-    (
-        'Collection.byName("Dock")!.update({ name: "Quay" })',
-        "Dock.all().count()",
-        "admin",
-        1,
-        "unbound_variable",
-    ),
-    (
+@pytest.mark.parametrize(
+    "change",
+    [
         'Dock.definition.update({ name: "Quay" })',
-        "Quay(1)!.size",
-        "@role/clerk",
-        "unbound_variable",
-        5,
-    ),
-    ('Collection.create({ name: "Yard" })', "Yard.all().count()", "admin", "unbound_variable", 0),
-    (
-        'Collection.byName("Pier")!.update({ alias: "Mole" })',
-        "Mole.all().count()",
-        "admin",
-        "unbound_variable",
-        0,
-    ),
-    (
-        'Collection.byName("Pier")!.delete()',
-        "Pier.all().count()",
-        "admin",
-        "unbound_variable",
-        "unbound_variable",
-    ),
-    (
+        "Dock.definition.update({ data: { a: 1 } })",
+        'Dock.definition.update({ fields: { size: { signature: "String" } } })',
+        "Shed.definition.replace({})",
         "Shed.definition.delete()",
-        "Shed.all().count()",
-        "admin",
-        0,
-        "unbound_variable",
-    ),
-    (
-        'Dock.definition.update({ constraints: [{ unique: ["size"] }] })',
-        "Dock.create({ size: 5 }).size",
-        "admin",
-        5,
-        "constraint_failure",
-    ),
-    (
-        """Dock.definition.update({ fields: { depth: { signature: "Int", default: "3" } },
-          migrations: [{ add: { field: ".depth" } }] })""",
-        "Dock(1)!.depth",
-        "admin",
-        None,
-        3,
-    ),
-]
+        'Collection.create({ name: "Yard" })',
+        'Collection.create({ name: "Pier" })',
+        "fee.definition.update({})",
+    ],
+)
+@pytest.mark.parametrize("who", ["admin", "server"])
+def test_change_is_refused_with_a_remedy(store: EngineStore, change: str, who: str) -> None:
+    response = store.query(change, who)
+
+    assert "invalid_schema" == response["data"]["code"]
+    assert "`faunadb schema commit` or `faunadb schema abandon`" in response["data"]["message"]
 
 
-@pytest.mark.parametrize("end", ["commit", "abandon"])
-@pytest.mark.parametrize("case", CHANGES)
-def test_change_takes_effect_only_with_the_commit(
-    store: EngineStore, case: tuple[str, str, str, Any, Any], end: str
+def test_caller_without_the_privilege_does_not_learn_that_a_schema_is_staged(
+    store: EngineStore,
 ) -> None:
-    change, probe, who, before, after = case
-    assert "only with `faunadb schema commit`" in store.query(f"{change}; null")["summary"]
-    assert before == outcome(store, probe, who)
-    assert ACTIVE == schema(store, "file", name="main.fsl")["content"]
-    assert "ready" == schema(store, "status")["status"]
-    schema(store, end)
-    assert (after if end == "commit" else before) == outcome(store, probe, who)
-    assert "none" == schema(store, "status")["status"]
+    assert "permission_denied" == outcome(store, 'Collection.create({ name: "A" })', "@role/clerk")
 
 
-@pytest.mark.parametrize("staged", [True, False])
-@pytest.mark.parametrize("case", CHANGES)
-def test_pushing_the_pulled_staged_files_keeps_the_change(
-    store: EngineStore, case: tuple[str, str, str, Any, Any], staged: bool
-) -> None:
-    """In particular, a renamed collection keeps its documents."""
-    change, probe, who, _, after = case
-    store.data(f"{change}; null")
-    pulled = schema(store, "file", name="main.fsl", staged=True)["content"]
-    schema(store, "update", pulled, staged=staged)
-    if staged:
-        schema(store, "commit")
-    assert after == outcome(store, probe, who)
+def test_queries_read_the_active_definitions() -> None:
+    store = EngineStore()
+    schema(store, "update", ACTIVE)
+    active = store.data(DEFINITIONS)
+
+    schema(store, "update", "collection Dock { size: Int; index i { terms [.size] } }", staged=True)
+
+    assert active == store.data(DEFINITIONS)
+    assert active == store.data(f"Dock.create({{ size: 1 }}); {DEFINITIONS}")
 
 
-def test_queries_read_the_definitions_that_the_commit_activates(store: EngineStore) -> None:
-    store.data("Dock.definition.update({ data: { a: [Dock(1)] } }).name")
-    store.data('Collection.create({ name: "Yard" }); Collection.create({ name: "Barn" }).name')
-    assert ["Barn", "Yard", "Pier", "Shed", "Dock"] == store.data(
-        "Collection.all().reverse().map(.name).toArray()"
-    )
-    page = store.data("Collection.all().map(.name).pageSize(3)")
-    assert ["Yard", "Barn"] == store.data("Set.paginate(after)", after=page["after"])["data"]
-    assert "constraint_failure" == outcome(store, 'Collection.create({ name: "Pier" })')
-    staged = store.data(DEFINITIONS)
+def test_commit_migrates_to_a_reference_to_a_new_collection() -> None:
+    store = EngineStore()
+    schema(store, "update", "collection Dock { pier: String? }")
+    text = """collection Pier {}
+    collection Dock { pier: String?; berth: Ref<Pier>?
+      migrations { split .pier -> .berth, .pier } }"""
+    schema(store, "update", text, staged=True)
+    store.data("Dock.create({ id: 1, pier: 'north' }).id")
+
     schema(store, "commit")
-    assert staged == store.data(DEFINITIONS)
+
+    assert ["north", None] == store.data("[Dock(1)!.pier, Dock(1)!.berth]")
+    assert "1" == store.data("Dock(1)!.update({ berth: Pier(1) }).berth.id")
 
 
-def test_diff_of_the_staged_schema_shows_a_rename(store: EngineStore) -> None:
-    store.data('Dock.definition.update({ name: "Quay" }).name')
+def test_commit_keeps_a_rename_that_an_earlier_version_has_staged(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    store = EngineStore()
+    schema(store, "update", "collection Dock {}\ncollection Ship { berth: Ref<Dock> }")
+    store.data("Ship.create({ id: 1, berth: Dock.create({ id: 1, size: 5 }) }).id")
+
+    def rename(rt: Runtime, _: Any) -> None:
+        field = {"berth": {"signature": "Ref<Quay>"}}
+        update(rt, Doc(1, 0, name="Dock"), {"name": "Quay"}, replace=False)
+        update(rt, Doc(1, 0, name="Ship"), {"fields": field}, replace=False)
+
+    monkeypatch.setattr(staging, "apply_files", rename)
+    schema(store, "update", schema(store, "file", name="main.fsl")["content"], staged=True)
+
     diff = schema(store, "status", diff="semantic")["diff"]
     assert "rename to `Quay`" in diff
     assert "Removing" not in diff
-
-
-def test_inconsistent_change_is_rejected_at_once(store: EngineStore) -> None:
-    schema(store, "update", STAGED + "role pilot { membership Pier }", staged=True)
-    assert "invalid_schema" == outcome(store, 'Collection.byName("Pier")!.delete()')
-    change = 'Dock.definition.update({ fields: { size: { signature: "String" } } })'
-    assert "invalid_schema" == outcome(store, change)
+    schema(store, "commit")
+    assert [5, "Quay"] == store.data("[Ship(1)!.berth!.size, Ship(1)!.berth.coll]")
 
 
 def test_keys_and_documents_are_written_at_once(store: EngineStore) -> None:
@@ -171,17 +136,6 @@ def test_server_key_cannot_use_a_staged_role_to_gain_privileges(store: EngineSto
     schema(store, "update", STAGED + "role smith { privileges Key { create } }", staged=True)
     create = 'Function.create({ name: "forge", body: "() => 1", role: "smith" })'
     assert "invalid_schema" == outcome(store, create, "server")
-
-
-def test_type_checked_database_checks_changes_against_the_staged_schema() -> None:
-    store, who = EngineStore(), "typed:admin"
-    store.data('Database.create({ name: "typed", typechecked: true }).name')
-    text = "collection Pier {}\nfunction piers() { Pier.all().count() }"
-    request = SchemaRequest("update", (("main.fsl", text),), staged=True)
-    assert 200 == store.schema(request, who)["status"]
-    assert "invalid_schema" == outcome(store, 'Collection.byName("Pier")!.delete()', who)
-    assert 200 == store.schema(SchemaRequest("commit"), who)["status"]
-    assert 0 == store.data("piers()", who)
 
 
 @pytest.mark.parametrize("title", ["5", "'Welder'"])

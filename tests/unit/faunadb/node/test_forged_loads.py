@@ -214,29 +214,6 @@ def test_schema_that_was_too_large_at_any_time_is_refused(
     assert expected == attempt(state)
 
 
-def test_staged_metadata_does_not_outgrow_what_a_load_accepts() -> None:
-    shared = SharedCluster()
-    shared.load(source_state())
-    change = "!.update({{ data: {{ a: Array.sequence(0, {}) }} }}).data!.a.length"
-    update = "Collection.byName('Note')" + change
-
-    assert 9_000 == shared.run(update.format(9_000), "team")
-    assert "invalid_request" == shared.run(update.format(12_000), "team")
-    assert "invalid_schema" == shared.run("Role.all().first()" + change.format(1), "team")
-
-
-def test_staged_collections_do_not_outgrow_what_a_load_accepts(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("faunadb.store.catalog.writer.STAGED_SCHEMA_BYTES_MAX", 200_000)
-    shared = SharedCluster()
-    shared.load(source_state())
-    update = "Collection.byName('Note')!.update({{ data: {{ a: ''.padEnd({}, 'x') }} }}).name"
-
-    assert "Note" == shared.run(update.format(1000), "team")
-    assert "value_too_large" == shared.run(update.format(30_000), "team")
-
-
 def test_definition_with_a_repeated_field_is_refused() -> None:
     key = keys.document_prefix(1, SystemCollection.ROLE, 9) + keys.suffix(1)
     name = b"\xa4name\xa1r"

@@ -348,7 +348,8 @@ def test_index_builds_of_the_source_continue(site: Site) -> None:
     push = SchemaCall(SchemaRequest("update", (("main.fsl", text),), staged=True))
     assert 200 == site.outcome(Query(push, Caller(path=("team", "shop", "eu")))).http_status
     status = "[Note.definition.indexes.byM?.status, Note.definition.constraints[0].status]"
-    assert "building" == site.run(status, "team/shop/eu")[0]
+    staged = Query(SchemaCall(SchemaRequest("status")), Caller(path=("team", "shop", "eu")))
+    assert b'"pending"' in site.outcome(staged).data
     site.backup().to(site, "team/shop", "copy").run()
 
     site.leader.member.leadership.is_background_paused = False

@@ -23,16 +23,16 @@ from faunadb.fql.compile import compiler_of
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER
 from faunadb.fql.runtime.context import Context
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
-from faunadb.fql.runtime.staged_view import STAGED as STAGED_NAME
-from faunadb.fql.runtime.staged_view import STAGED_COLLECTIONS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.model.limits import NAME_CHARACTERS_MAX
 from faunadb.model.loads import FORGED_REMEDY
 from faunadb.model.schema import (
     DATABASES,
     INDEX_MIN,
+    STAGED_COLLECTIONS,
     STAGED_FILES_ID,
     STAGED_ID_BITS,
+    STAGED_NAME,
     USER_COLLECTION_MAX,
     USER_COLLECTION_MIN,
     Document,
@@ -173,7 +173,7 @@ class DefinitionChecker:
             self._check_definition(coll, doc_id, fields)
 
     def _check_source(self, doc_id: int, fields: Fields) -> None:
-        """Check a schema file, or a document of a staged schema (`fql/runtime/staged_view.py`)."""
+        """Check a schema file, or a document of a staged schema (`fql/schema_api/staging.py`)."""
         coll, staged_id = divmod(doc_id, 1 << STAGED_ID_BITS)
         if not coll:
             _convert(fields, _StagedFiles if doc_id == STAGED_FILES_ID else _File)

@@ -117,7 +117,7 @@ def test_change_of_a_rule_whose_removal_is_staged_is_refused(change):
     push(store, "collection User {}\ncollection Salary {}", staged=True)
 
     assert "`faunadb schema commit` or" in store.query(change)["summary"]
-    assert 0 == store.data("Role.all().count()")
+    assert 3 == store.data("Role.all().count()")
     assert store.data("Key.create({ role: 'guest' }).secret")
 
 
@@ -125,7 +125,109 @@ def test_key_cannot_have_a_role_that_is_only_staged():
     store, _ = in_state("none")
     push(store, SCHEMA.replace("INDEX", "") + "role new {}", staged=True)
 
-    assert "commit the schema first" in store.query("Key.create({ role: 'new' })")["summary"]
+    assert "unknown role name `new`" in store.query("Key.create({ role: 'new' })")["summary"]
+
+
+# For each rule: the queries that end it and that establish it, and a query that is true under it.
+RULES = {
+    "unique": (
+        "Seat.definition.update({ constraints: [] })",
+        "Seat.definition.update({ constraints: [{ unique: ['.n'] }] })",
+        "Seat.create({ n: 1 }); false",
+    ),
+    "index": (
+        "Seat.definition.update({ indexes: { byN: null } })",
+        "Seat.definition.update({ indexes: { byN: { terms: [{ field: '.n' }] } } })",
+        "Seat.definition.indexes?.byN != null",
+    ),
+    "expiry": (
+        "Log.definition.update({ ttl_days: null })",
+        "Log.definition.update({ ttl_days: 1 })",
+        "Log.create({}).ttl != null",
+    ),
+    "privilege": (
+        "Role.where(one => (one.privileges ?? []).length > 0).forEach(.update({ privileges: [] }))",
+        "Role.byName('r')!.update({ privileges: [{ resource: 'Seat', actions: { read: true } }] })",
+        "Seat.all().count() == 1",
+    ),
+    "function": (
+        "Function.all().forEach(.delete())",
+        "Function.byName('f') ?? Function.create({ name: 'f', body: '() => true' })",
+        "f()",
+    ),
+    "collection": (
+        "Collection.byName('Extra')?.delete()",
+        "Collection.byName('Extra') ?? Collection.create({ name: 'Extra' })",
+        "Extra.all().isEmpty()",
+    ),
+}
+UNFROZEN = """Key.create({ role: 'r' }).delete(); Token.create({ document: Seat(1) }).delete()
+Credential.all().forEach(.delete()); Database.byName('child')!.update({ mode: mode }).mode"""
+
+
+def files_with(rules):
+    return f"""
+    collection Seat {{
+      {"unique [.n]" * ("unique" in rules)}
+      {"index byN { terms [.n] }" * ("index" in rules)}
+    }}
+    collection Log {{ {"ttl_days 1" * ("expiry" in rules)} }}
+    role r {{ {"privileges Seat { read }" * ("privilege" in rules)} }}
+    {"function f() { true }" * ("function" in rules)}
+    {"collection Extra {}" * ("collection" in rules)}
+    """
+
+
+def rules_in_force(store):
+    def holds(name):
+        who = "@role/r" if name == "privilege" else "admin"
+        response = store.query(RULES[name][2], who, commit=False)
+        if response["status"] == 200:
+            return response["data"]
+        return response["data"]["code"] == "constraint_failure"
+
+    return set(filter(holds, RULES))
+
+
+@pytest.mark.parametrize("seed", range(examples(12)))
+def test_acknowledged_change_of_a_definition_is_in_force(seed):
+    """A staged schema whose builds have not ended is what an interrupted push leaves."""
+    rng = Random(seed)
+    store = EngineStore()
+    active, staged = set(), None
+    push(store, files_with(active))
+    store.data("Seat.create({ id: 1, n: 1 }); Database.create({ name: 'child' }).name")
+    for _ in range(25):
+        action = rng.choice([*["query"] * 5, "stage", "stage", "build", "push", "end", "other"])
+        wanted = {name for name in RULES if rng.random() < 0.5}
+        if action == "query":
+            name = rng.choice([*RULES])
+            response = store.query(f"{RULES[name][name not in active]}; null")
+            if response["status"] == 200:
+                active = active ^ {name}
+            elif staged is None:
+                assert "would admit duplicates" in response["summary"]
+            else:
+                assert "`faunadb schema commit` or `faunadb schema abandon`" in response["summary"]
+        elif action == "stage":
+            push(store, files_with(wanted), staged=True)
+            staged = wanted
+        elif action == "build":
+            rng.choice([EngineStore.build_step, build])(store)
+        elif action == "push":
+            request = SchemaRequest("update", (("main.fsl", files_with(wanted)),))
+            if store.schema(request)["status"] == 200:
+                active, staged = wanted, None
+        elif action == "end":
+            end = rng.choice(["commit", "commit", "abandon"])
+            if store.schema(SchemaRequest(end))["status"] == 200:
+                active, staged = staged if end == "commit" else active, None
+        else:
+            mode = rng.choice(["read_only", "disabled", None])
+            assert mode == store.data(f"Seat.definition.update({{}}); {UNFROZEN}", mode=mode)
+
+        assert active == rules_in_force(store), action
+        assert (staged is None) == (status(store) == "none")
 
 
 def test_unstaged_constraint_that_needs_a_build_is_refused():

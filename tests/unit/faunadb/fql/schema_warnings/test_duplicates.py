@@ -183,6 +183,27 @@ def test_empty_update_counts_again(monkeypatch: pytest.MonkeyPatch, documents_ma
     assert 0 == build(store)
 
 
+@pytest.mark.parametrize("documents_max", [0, 128])
+@pytest.mark.parametrize("is_active", [False, True])
+def test_empty_update_counts_again_while_a_schema_is_staged(
+    monkeypatch: pytest.MonkeyPatch, documents_max: int, is_active: bool
+) -> None:
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", documents_max)
+    store = filled()
+    if is_active:
+        push_and_commit(store, UNIQUE)
+    push(store, UNIQUE + "\ncollection D {}", staged=True)
+    build(store)
+    assert [1] == counts(store)
+    store.data("C.all().first()!.delete()")
+
+    store.data("C.definition.update({})")
+    build(store)
+
+    assert [] == store.schema(SchemaRequest("status"))["data"].get("duplicates", [])
+    assert 200 == store.schema(SchemaRequest("commit"))["status"]
+
+
 @pytest.mark.usefixtures("large")
 def test_commit_finds_the_duplicates_that_were_added_while_it_was_staged() -> None:
     store = filled(1)

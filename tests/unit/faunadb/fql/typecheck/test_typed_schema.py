@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.typecheck import schema_changes
 from support.fql.engine_store import EngineStore
 from support.fql.typed_library import ADMIN, SCHEMA, library, push
@@ -362,14 +361,3 @@ def test_errors_in_unreadable_definitions_are_not_shown() -> None:
     for message in (in_provider, own):
         assert "a definition that this secret cannot read" in message
         assert not any(word in message for word in ("campus", "jwt", "title"))
-
-
-def test_query_is_checked_against_the_staged_schema() -> None:
-    store = library()
-    staged = SCHEMA + "collection Shelf {}\nfunction shelves() { Shelf.all() }\n"
-    assert 200 == push(store, staged, staged=True)["status"]
-
-    assert "`shelves`" in rejection(store, "Collection.byName('Shelf')!.delete()")
-    store.data(collection("computed_fields: { c: { body: '_ => shelves().count()' } }"), ADMIN)
-    assert 200 == store.schema(SchemaRequest("commit"), ADMIN)["status"]
-    assert 0 == store.data("Seat.create({ row: 1 }).c", ADMIN, typecheck=True)
