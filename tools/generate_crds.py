@@ -52,6 +52,8 @@ from fauna_operator.model.names import GROUP, VERSION
 Schema = dict[str, Any]
 
 CRDS = Path(__file__).parent.parent / "crds"
+# Helm reads only the chart's own folder, and Flux drops symbolic links.
+CHART_CRDS = CRDS.parent / "charts/fauna-operator/files/crds"
 RESOURCES = (
     FAUNA_CLUSTER,
     FAUNA_DATABASE,
@@ -324,9 +326,11 @@ def _size(resource: CustomResource) -> str:
 
 
 def main() -> None:
-    """Rewrite every file in `crds/`, and print the number of its fields."""
+    """Rewrite every file in `crds/` and the chart's copy, and print the number of its fields."""
     for resource in RESOURCES:
-        (CRDS / f"{resource.plural}.yaml").write_text(render(resource))
+        text = render(resource)
+        for folder in (CRDS, CHART_CRDS):
+            (folder / f"{resource.plural}.yaml").write_text(text)
         print(f"wrote crds/{resource.plural}.yaml: {_size(resource)}")
 
 

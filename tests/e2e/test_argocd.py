@@ -117,8 +117,7 @@ class Shop:
 def operator(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[Application]:
     """The manual's Application for the chart, synced by a running Argo CD."""
     repository = tmp_path / "fauna"
-    shutil.copytree(CHART, repository / CHART.relative_to(REPOSITORY), symlinks=True)
-    shutil.copytree(REPOSITORY / "crds", repository / "crds")
+    shutil.copytree(CHART, repository / CHART.relative_to(REPOSITORY))
     revision = commit(repository)
     manifest = manual_example("path: charts/fauna-operator")
     image, _, tag = kubernetes.images[NAME].rpartition(":")

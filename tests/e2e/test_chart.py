@@ -75,7 +75,7 @@ def test_crds_are_upgraded_by_helm_4_and_survive_uninstall(
 ) -> None:
     """An uninstall also leaves existing FaunaClusters in place."""
     older = tmp_path / "older"
-    shutil.copytree(CHART, older)  # follows the link to crds/
+    shutil.copytree(CHART, older)
     crd_file = older / "files/crds/faunaclusters.yaml"
     crd = load_yaml(crd_file.read_text())
     printer_columns = crd["spec"]["versions"][0]["additionalPrinterColumns"]

@@ -100,7 +100,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for name in filter(None, listed.split("\0")):
         if (REPOSITORY / name).exists():
             (checkout / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(REPOSITORY / name, checkout / name, follow_symlinks=False)
+            shutil.copy(REPOSITORY / name, checkout / name)
     commit_everything(checkout)
     run("make", "release", folder=checkout, seconds_max=BUILD_SECONDS_MAX)
     (checkout / "dist/release").rename(folder)

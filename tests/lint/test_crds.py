@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from fauna_operator.model.api.markers import OPTIONAL, REQUIRED, CustomResource, Length, Range
-from generate_crds import CRDS, RESOURCES, render, schema_of
+from generate_crds import CHART_CRDS, CRDS, RESOURCES, render, schema_of
 from support.yaml_text import load_yaml
 
 
@@ -33,13 +33,14 @@ class Undescribed(msgspec.Struct):
 
 @pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.kind)
 def test_generated_crd_is_up_to_date(resource: CustomResource) -> None:
-    committed = (CRDS / f"{resource.plural}.yaml").read_text()
+    committed = {(folder / f"{resource.plural}.yaml").read_text() for folder in (CRDS, CHART_CRDS)}
 
-    assert render(resource) == committed, "run `make references`"
+    assert {render(resource)} == committed, "run `make references`"
 
 
-def test_every_crd_is_generated() -> None:
-    assert {each.plural for each in RESOURCES} == {path.stem for path in CRDS.iterdir()}
+@pytest.mark.parametrize("folder", [CRDS, CHART_CRDS], ids=["crds", "chart"])
+def test_every_crd_is_generated(folder: Path) -> None:
+    assert {each.plural for each in RESOURCES} == {path.stem for path in folder.iterdir()}
 
 
 @pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.kind)

@@ -1,10 +1,11 @@
-"""Checks of the source tree that no linter provides: banned calls and assignments.
+"""Checks of the source tree that no linter provides: banned calls, assignments and links.
 
 The idea comes from TigerBeetle's tidy.zig. Ruff limits the statements of a function.
 """
 
 import ast
 import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -26,6 +27,14 @@ BANNED = {
 def test_top_level_folders_are_not_packages() -> None:
     """`operator/__init__.py` would hide the standard library's `operator`."""
     assert [] == [p for p in FOLDERS if (ROOT / p / "__init__.py").exists()]
+
+
+def test_repository_has_no_symbolic_link() -> None:
+    """Flux drops links, and a zip archive or a checkout on Windows may turn them into text."""
+    command = ("git", "ls-files", "--stage")
+    listing = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+
+    assert [] == [line for line in listing.splitlines() if line.startswith("120000")]
 
 
 @pytest.mark.parametrize("folder", FOLDERS)

@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 
-from copy_version import COPIES, NUMBER, with_version
+from copy_version import COPIES, NUMBER, RETRY_POLICY_COPY, retry_policy_copy, with_version
 from devcluster import release
 from devcluster.paths import REPOSITORY
 from devcluster.release import VERSION
@@ -26,6 +26,10 @@ def test_copies_of_the_version_are_current(name: str) -> None:
 
     assert text == with_version(name, VERSION), "run `make references`"
     assert text != with_version(name, "987.6.5"), "the file has no copy: update COPIES"
+
+
+def test_copy_of_the_retry_policy_is_current() -> None:
+    assert retry_policy_copy() == RETRY_POLICY_COPY.read_text(), "run `make references`"
 
 
 def test_another_python_makes_the_leader_check_the_indexes() -> None:

@@ -10,8 +10,8 @@ After all endpoints have failed, a request pauses for a backoff or for `Retry-Af
 The caller orders the endpoints and sets the deadline. It must also make the request safe to repeat,
 for example with a request ID.
 
-Note: `faunadb/cli/retry_policy.py` is a link to this file, so that neither wheel requires the
-other. The module must therefore import only the standard library.
+Note: `make references` copies this module from `fauna_client` to `faunadb.cli`, so that neither
+wheel requires the other. It must therefore import only the standard library.
 """
 
 import math

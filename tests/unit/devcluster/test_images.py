@@ -82,12 +82,6 @@ def test_every_path_copied_by_the_dockerfile_is_a_build_input() -> None:
     assert copied <= {*read, "."}
 
 
-def test_build_context_holds_the_target_of_each_link() -> None:
-    paths = set(sources(REPOSITORY))
-
-    assert {path.resolve() for path in paths if path.is_symlink()} <= paths
-
-
 def test_build_context_holds_only_packages_and_their_metadata() -> None:
     paths = set(sources(REPOSITORY)) - {REPOSITORY / "tools/devcluster/run_uv.py"}
     tops = {path.relative_to(REPOSITORY).parts[0] for path in paths}

@@ -152,13 +152,21 @@ def test_crds_match_the_source_and_are_kept_on_uninstall(default: list[Object]) 
 
 
 def test_packaged_chart_includes_the_crds(tmp_path: Path) -> None:
-    """`helm package` must follow the symbolic link to crds/."""
     assert 0 == helm("package", str(CHART), "--destination", str(tmp_path)).returncode
     [package] = tmp_path.glob("fauna-operator-*.tgz")
     arguments = ("--namespace", NAMESPACE, "--kube-version", KUBERNETES_VERSION)
     result = [helm("template", RELEASE, str(of), *arguments).stdout for of in (CHART, package)]
     assert result[0] == result[1]
     assert "kind: CustomResourceDefinition" in result[1]
+
+
+def test_chart_without_its_crds_fails(tmp_path: Path) -> None:
+    copy = shutil.copytree(CHART, tmp_path / "chart", ignore=shutil.ignore_patterns("crds"))
+
+    result = helm("template", RELEASE, str(copy), "--kube-version", KUBERNETES_VERSION)
+
+    assert 1 == result.returncode
+    assert "has no CRDs in files/crds" in result.stderr
 
 
 def test_digest_overrides_tag_and_tag_defaults_to_app_version() -> None:
@@ -363,7 +371,7 @@ def test_install_notes_explain_the_chosen_values(
     setting: str, expected: str, tmp_path: Path
 ) -> None:
     copy = tmp_path / "chart"
-    shutil.copytree(CHART, copy, ignore=shutil.ignore_patterns("crds"))
+    shutil.copytree(CHART, copy)
     notes = (copy / "templates/NOTES.txt").read_text()  # helm prints them only with a server
     (copy / "templates/_notes.tpl").write_text(f'{{{{ define "notes" }}}}{notes}{{{{ end }}}}')
     (copy / "templates/notes.yaml").write_text('notes: {{ include "notes" . | quote }}')
