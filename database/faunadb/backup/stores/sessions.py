@@ -139,7 +139,9 @@ def _connect_s3(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any]) 
             "expires_at": None,
         }
     common["disable_bulk_delete"] = True  # A bulk deletion always has the checksum header.
-    path_style = url.options.get("path_style", "true" if "endpoint" in common else "false")
+    # Amazon's wildcard certificate covers one label, so a name with a dot cannot be in the host.
+    needs_path = "endpoint" in common or "." in url.bucket
+    path_style = url.options.get("path_style", "true" if needs_path else "false")
     if path_style == "false" and "endpoint" in common:  # The library expects the bucket in it.
         scheme, _, rest = common["endpoint"].partition("://")
         common["endpoint"] = f"{scheme}://{url.bucket}.{rest.removeprefix(f'{url.bucket}.')}"

@@ -302,6 +302,22 @@ def test_virtual_hosted_request_names_the_bucket_once(host):
     assert signed.startswith("https://b.store.example:9000/x?")
 
 
+@pytest.mark.parametrize(
+    ("bucket", "expected"),
+    [
+        ("backups", "https://backups.s3.eu-west-1.amazonaws.com/shop/x?"),
+        ("a.example.com", "https://s3.eu-west-1.amazonaws.com/a.example.com/shop/x?"),
+    ],
+)
+def test_host_of_a_bucket_matches_the_wildcard_certificate_of_amazon(bucket, expected):
+    """Signing sends no request."""
+    secrets = {"access-key-id": "a", "secret-access-key": "s"}
+    session = Session(parse_store_url(f"s3://{bucket}/shop"), secrets, None)
+    client = session.client(ClientKind(region="eu-west-1"))
+
+    assert obstore.sign(client, "GET", "x", timedelta(minutes=1)).startswith(expected)
+
+
 def test_virtual_hosted_style_needs_a_host_name():
     with pytest.raises(InvalidStoreConfig, match="remove path_style"):
         parse_store_url("s3://b?endpoint=http://127.0.0.1:1&path_style=false")
