@@ -120,7 +120,7 @@ bench: dev tools ## run the benchmark NAME=compare of bench/, with the options i
 corpus: dev ## write this version's compatibility corpus; PARTS="encodings kubernetes" selects
 	@$(BIN)/python -m corpus $(PARTS)
 
-qualify: ## the whole test of a release, which resumes; STEPS=soak selects, AGAIN=1 repeats
+qualify: ## the test of a release, which resumes; STEPS=members selects, AGAIN=1 repeats
 	@$(PYTHON) tools/run_tests.py qualify $(STEPS)
 
 release: ## build every file of a release into dist/release; REGISTRY and ARCHITECTURES are optional

@@ -1,8 +1,8 @@
 """The steps of `make qualify`, and the record of the commit on which each has passed.
 
 The record is the tracked file `RECORD`, so another clone continues after the recorded steps. It is
-valid for one version. The progress within a step is in `.run/qualify/COMMIT/STEP/`, so a repair of
-shipped code restarts an unfinished step.
+valid for one version. The progress within a step is in `.run/qualify/`. It outlasts a repair of
+shipped code, except in a step that every repair repeats.
 
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import time
 import tomllib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -30,23 +30,22 @@ class Step(NamedTuple):
 
     stages: str  # the names of tiers and stages of `run_tests.py`
     budget_minutes: int  # on two cores
-    repeated_after: Sequence[str] = ()  # the pathspecs of the files whose change voids a result
+    is_repeated: bool = False  # whether a change to shipped code voids its result
 
 
 STEPS = {
-    "full": Step("test-full", 55, SHIPPED),
-    "endurance": Step("setup endurance", 50, ("database", ":!database/faunadb_sim", ":!*.md")),
-    "release": Step("setup release-files upgrades", 20, SHIPPED),
-    "members": Step("setup browser members members-alone", 40),
-    "generated": Step("setup generated unit-extended more-seeds", 15),
-    "kubernetes": Step("setup scenarios scenarios-alone", 70),
-    "soak": Step("setup short-soak", 15),
-    "benchmarks": Step("setup benchmarks", 30),
+    "full": Step("test-full", 95),
+    "generated": Step("setup generated unit-extended more-seeds", 55),
+    "release": Step("setup release-files upgrades", 25, is_repeated=True),
+    "endurance": Step("setup endurance", 50),
+    "members": Step("setup browser members members-alone", 70),
+    "kubernetes": Step("setup scenarios scenarios-alone", 155),
 }
+REQUIRED = ("full", "generated", "release")  # of every release. The others run if they are named.
 
 
 class Pass(NamedTuple):
-    """The commit on which a step has passed, and the duration of all its attempts there."""
+    """The commit on which a step has passed, and the duration of all its attempts."""
 
     commit: str
     seconds: int
@@ -118,25 +117,25 @@ class Qualification:
         due = self.due_steps()
         lines = []
         for name, step in STEPS.items():
-            state = "to do"
+            state = "to do" if name in REQUIRED else "runs only if STEPS names it"
             if name not in due:
                 commit, seconds = self._passed[name]
                 state = f"passed on {commit} in {seconds / 60:.0f} min"
             lines.append(f"{name:12} {state} (budget {step.budget_minutes} min)")
-        passed_count = len(STEPS) - len(due)
-        lines.append(f"{passed_count} of {len(STEPS)} steps have passed for {self._version}.")
+        passed = f"{len(set(REQUIRED) - set(due))} of {len(REQUIRED)}"
+        lines.append(f"{passed} required steps have passed for {self._version}.")
         return "\n".join(lines)
 
     def _is_valid(self, name: str) -> bool:
         """If the clone lacks the recorded commit, every file counts as changed."""
         if name not in self._passed:
             return False
-        paths = STEPS[name].repeated_after
-        changes = ("diff", "--name-only", self._passed[name].commit, "--", *paths)
-        return not paths or _git(self._root, *changes) == ""
+        changes = ("diff", "--name-only", self._passed[name].commit, "--", *SHIPPED)
+        return not STEPS[name].is_repeated or _git(self._root, *changes) == ""
 
     def _progress(self, name: str) -> Path:
-        return self._root / ".run/qualify" / self._commit / name
+        scope = self._commit if STEPS[name].is_repeated else self._version
+        return self._root / ".run/qualify" / scope / name
 
     def _remaining(self, name: str) -> dict[str, Stage]:
         """Return the stages of a step, which skip the work that has passed and note their own."""

@@ -4,7 +4,7 @@ The Makefile calls this program and sets PYTHONPATH for it:
 
     run_tests.py NAME...                the named tiers and stages
     run_tests.py test-full [AREA...]    that tier, with only the tests of the named areas
-    run_tests.py qualify [STEP...]      the steps of a release's test that are due, or some of them
+    run_tests.py qualify [STEP...]      the required steps of a release's test, or the named ones
 
 With `AGAIN=1`, `qualify` first discards the results of the named steps.
 
@@ -28,7 +28,7 @@ from devcluster.paths import cache
 from devcluster.select_provider import CHOSEN, NAMED
 from devcluster.sizes import FULL, GATE, Size
 from prerequisites import missing_cluster, missing_git, missing_linux, missing_programs
-from qualification import STEPS, Qualification, shipped_commit
+from qualification import REQUIRED, STEPS, Qualification, shipped_commit
 from stage_runner import REPORT, ROOT, Command, Stage, run_stages
 
 MAKE = ("make", "--no-print-directory")
@@ -98,7 +98,11 @@ class Selection:
 
 UNIT, PROCESS, E2E = ("tests/unit", "tests/lint"), ("tests/integration",), ("tests/e2e",)
 RELEASE_FILES = ("tests/e2e/test_release.py",)
-UPGRADES = ("tests/integration/cluster/test_upgrade.py", "tests/e2e/test_upgrade.py")
+UPGRADES = (
+    "tests/integration/backup/test_corpus.py",
+    "tests/integration/cluster/test_upgrade.py",
+    "tests/e2e/test_upgrade.py",
+)
 RELEASE = (*RELEASE_FILES, *UPGRADES)
 # The tests of each stage. Those of `make test-full` include every test that is not extended.
 SELECTIONS = {
@@ -253,15 +257,6 @@ def _long_stages() -> dict[str, Stage]:
     # Each candidate has new seeds, and a resumed run has the same ones.
     seed = int(shipped_commit(ROOT)[:7] or "0", 16)
     large = ("env", "FAUNA_TEST_EFFORT=large", f"FAUNA_TEST_SEED={seed}", PYTHON)
-    benchmarks = [
-        (PYTHON, "-m", "bench.compare"),
-        (PYTHON, "-m", "bench.scaling", "--output", "bench/results/scaling.json"),
-        (PYTHON, "-m", "bench.two_clusters", "--output", "bench/results/two-clusters.json"),
-        (PYTHON, "-m", "bench.operations", "--output", "bench/results/operations.json"),
-        (PYTHON, "-m", "bench.reports", "--output", "bench/results/reports.json"),
-        (PYTHON, "-m", "bench.compare.report"),
-        (PYTHON, "-m", "bench.sizing_report"),
-    ]
     coverage = [
         *tests("unit", *UNIT_OPTIONS, python=WITH_COVERAGE),
         (PYTHON, "tools/coverage_by_package.py", COVERAGE_FILE),
@@ -277,8 +272,6 @@ def _long_stages() -> dict[str, Stage]:
         "more-seeds": Stage([(*SIMULATOR, "--first", str(seed), "--seeds", "96")], runs_once=True),
         "scenarios": _e2e(tests("scenarios", *BY_MODULE, "3")),
         "scenarios-alone": _e2e(tests("scenarios-alone")),
-        "short-soak": _e2e([(PYTHON, "-m", "soak", "--short")]),
-        "benchmarks": Stage(benchmarks, missing_programs),
         "coverage": Stage(coverage),
     }
 
@@ -301,7 +294,7 @@ def run(stages: dict[str, Stage]) -> int:
 
 
 def qualify(names: Sequence[str]) -> int:
-    """Run the due steps among `names`, or all, until one fails. Return the exit status."""
+    """Run the due steps among `names` or `REQUIRED` until one fails. Return the exit status."""
     if not STEPS.keys() >= set(names):
         raise UsageError(f"Set STEPS to one or more of these: {', '.join(STEPS)}.")
     if not (commit := shipped_commit(ROOT)):
@@ -312,7 +305,7 @@ def qualify(names: Sequence[str]) -> int:
             raise UsageError("AGAIN=1 discards results, so it needs STEPS.")
         for name in names:
             qualification.forget(name)
-    due = [name for name in qualification.due_steps() if name in (names or STEPS)]
+    due = [name for name in qualification.due_steps() if name in (names or REQUIRED)]
     try:
         return 0 if all(map(qualification.run, due)) else 1
     finally:

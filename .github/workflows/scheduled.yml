@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [full, release, members, generated, kubernetes]
+        step: [full, generated, release, members, kubernetes]
     uses: ./.github/workflows/debian.yml
     with:
       name: ${{ matrix.step }}

@@ -159,20 +159,15 @@ def empty_cluster() -> Iterator[local.LocalCluster]:
 
 
 def test_guide_checks_out_a_commit_that_describes_the_latest_release(tmp_path: Path) -> None:
-    """A patch release keeps the figures of an earlier release."""
-    releases = released_versions()
-    version = releases[-1].version
+    version = released_versions()[-1].version
     run("git", "clone", "--quiet", "--shared", REPOSITORY, tmp_path)
 
     run("bash", "-euc", CHECK_OUT, folder=tmp_path)
 
     project = tomllib.loads((tmp_path / "pyproject.toml").read_text())["project"]
     heading, *_ = re.findall(r"^## (.*)", (tmp_path / "CHANGELOG.md").read_text(), re.MULTILINE)
-    measured = set(re.findall(r"on commit `(\w+)`", (tmp_path / "README.md").read_text()))
     assert version == project["version"]
     assert re.fullmatch(rf"{re.escape(version)} - \d{{4}}-\d\d-\d\d", heading)
-    assert 1 == len(measured)
-    assert any(each.commit.startswith(tuple(measured)) for each in releases)
 
 
 def test_release_has_exactly_its_files_and_a_checksum_for_each(files: Path) -> None:

@@ -19,12 +19,11 @@ from devcluster.progress import say
 from kind_test_helpers.fixture import shared_cluster
 from soak.mix import Mix, faunadb
 from soak.outages import Outages
-from soak.samples import Samples, Series, grown_objects, measure
+from soak.samples import Samples, measure
 from soak.steps import MEGABYTES, MEMBERS, Steps
 from support.e2e import sites as guide
 from support.e2e.documents import assert_documents_intact, fill
 from support.e2e.sites import Sites, access, await_status, two_sites
-from support.e2e.topology import Topology
 from support.e2e.workload import Workload
 
 WRITES_PER_STEP = 100
@@ -88,11 +87,6 @@ def soak(sites: Sites, options: argparse.Namespace) -> int:
         run_round(steps, samples, rng.randrange(10**6), options.steps)
         assert spared == (now := steps.spared_containers()), f"restarts: {spared} became {now}"
 
-    if options.short:
-        next_round()
-        earlier = measure_at_rest(sites)
-        next_round()
-        return report_objects(earlier, measure_at_rest(sites))
     if options.steps:
         next_round()
         return 0  # One round shows no trend.
@@ -100,26 +94,6 @@ def soak(sites: Sites, options: argparse.Namespace) -> int:
     while time.monotonic() < end_s:
         next_round()
     return report(samples)
-
-
-def measure_at_rest(sites: Sites) -> dict[Series, float]:
-    """Measure both sites once the quarantined volumes of the last steps have expired."""
-    both = sites.east, sites.west
-    Topology(sites.east, poll_interval_s=1).await_true(
-        "the quarantined volumes to expire",
-        lambda: not any(Topology(site).claims(quarantined=True) for site in both),
-    )
-    return measure(both)
-
-
-def report_objects(earlier: dict[Series, float], later: dict[Series, float]) -> int:
-    """Print the number of objects of each kind after both rounds, and return the exit status."""
-    grown = grown_objects(earlier, later)
-    for key, count in sorted(later.items()):
-        if key.resource == "objects":
-            verdict = "GROWS" if key.subject in grown else "level"
-            print(f"{key.subject:24} {earlier.get(key, 0):4.0f} {count:4.0f}  {verdict}")
-    return 1 if grown else 0
 
 
 def report(samples: Samples) -> int:
@@ -141,7 +115,6 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=120, help="the last round ends later")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6))
     parser.add_argument("--steps", nargs="+", default=(), help="run one round of only these steps")
-    parser.add_argument("--short", action="store_true", help="compare the objects of two rounds")
     options = parser.parse_args()
     if unknown := [n for n in options.steps if not hasattr(Steps, n) and not hasattr(Outages, n)]:
         parser.error(f"no step is named {unknown[0]}; see steps.py and outages.py in tests/soak")

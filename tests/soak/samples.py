@@ -53,15 +53,6 @@ def measure(sites: Sequence[Database]) -> dict[Series, float]:
     return values
 
 
-def grown_objects(earlier: dict[Series, float], later: dict[Series, float]) -> list[str]:
-    """Return the kinds of objects whose number has grown by more than the slack."""
-    return [
-        key.subject
-        for key, count in sorted(later.items())
-        if key.resource == "objects" and count > earlier.get(key, 0) + SLACK["objects"]
-    ]
-
-
 class Samples:
     """The measurements of a run, each of which is also appended to the CSV file at `path`."""
 

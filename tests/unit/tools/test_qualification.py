@@ -9,7 +9,7 @@ import pytest
 
 import run_tests
 import stage_runner
-from qualification import RECORD, STEPS, shipped_commit
+from qualification import RECORD, REQUIRED, STEPS, shipped_commit
 from stage_runner import ROOT, Stage
 from support.git import commit_everything
 from support.yaml_text import load_yaml
@@ -100,13 +100,20 @@ def test_resumed_step_repeats_only_the_tests_that_have_not_passed(
     assert (0, []) == run()
 
 
-def test_long_stage_is_repeated_only_after_a_repair(checkout: Path) -> None:
-    stages = {"long": shell("echo long >>ran", runs_once=True), "last": shell("false")}
+@pytest.mark.parametrize(("step", "repeated"), [("full", []), ("release", ["long"])])
+def test_repair_restarts_an_unfinished_step_only_if_it_tests_the_release_files(
+    checkout: Path, step: str, repeated: list[str]
+) -> None:
+    stages = {step: {"long": shell("echo long >>ran", runs_once=True), "last": shell("false")}}
 
-    assert (1, ["long"]) == qualify(checkout, full=stages)
-    assert (1, []) == qualify(checkout, full=stages)
+    assert (1, ["long"]) == qualify(checkout, step, **stages)
+    assert (1, []) == qualify(checkout, step, **stages)
     commit_change(checkout, "tracked")
-    assert (1, ["long"]) == qualify(checkout, full=stages)
+    assert (1, repeated) == qualify(checkout, step, **stages)
+
+
+def test_required_steps_take_at_most_three_hours() -> None:
+    assert sum(STEPS[name].budget_minutes for name in REQUIRED) <= 180
 
 
 def test_interrupted_run_continues_in_a_new_clone(
@@ -116,11 +123,11 @@ def test_interrupted_run_continues_in_a_new_clone(
         raise KeyboardInterrupt
 
     clone = tmp_path_factory.mktemp("clone")
-    assert (130, list(STEPS)[:3]) == qualify(checkout, members={"any": Stage([], interrupt)})
+    assert (130, ["full"]) == qualify(checkout, generated={"any": Stage([], interrupt)})
     commit_everything(checkout)
     subprocess.run(["git", "clone", "--quiet", checkout, clone], check=True)
 
-    assert (0, list(STEPS)[3:]) == qualify(clone)
+    assert (0, ["generated", "release"]) == qualify(clone)
     assert (0, []) == qualify(clone)
 
 
@@ -129,23 +136,23 @@ def test_interrupted_run_continues_in_a_new_clone(
     ("path", "repeated"),
     [
         ("README.md", []),
-        ("bench/compare/report.py", []),
+        ("bench/tables/sizing.py", []),
         ("tests/e2e/test_other.py", []),
-        ("unknown/file", ["full", "release"]),
-        ("database/faunadb_sim/faults.py", ["full", "release"]),
-        ("database/faunadb/cache.py", ["full", "endurance", "release"]),
+        ("unknown/file", ["release"]),
+        ("database/faunadb/cache.py", ["release"]),
     ],
 )
 def test_repair_repeats_the_failed_step_and_those_that_it_voids(
     checkout: Path, path: str, repeated: list[str]
 ) -> None:
     commits = dict.fromkeys(STEPS, shipped_commit(checkout))
-    assert (1, list(STEPS)[:6]) == qualify(checkout, soak={"soak": shell("false")})
+    failing = {"kubernetes": shell("false")}
+    assert (1, list(STEPS)[:-1]) == qualify(checkout, *STEPS, kubernetes=failing)
     commit_change(checkout, path)
 
-    status, ran = qualify(checkout)
+    status, ran = qualify(checkout, *STEPS)
 
-    assert (0, [*repeated, "soak", "benchmarks"]) == (status, ran)
+    assert (0, [*repeated, "kubernetes"]) == (status, ran)
     commits |= dict.fromkeys(ran, shipped_commit(checkout))
     rows = (checkout / RECORD).read_text().splitlines()[1:]
     assert commits == dict(row.split()[:2] for row in rows)
@@ -165,10 +172,10 @@ def test_step_fails_if_a_stage_cannot_run(checkout: Path) -> None:
 
 
 def test_step_runs_again_for_another_version(checkout: Path) -> None:
-    qualify(checkout, "soak")
+    qualify(checkout, "full")
     commit_change(checkout, "pyproject.toml", 'project.version = "1.0.1"')
 
-    assert (0, ["soak"]) == qualify(checkout, "soak")
+    assert (0, ["full"]) == qualify(checkout, "full")
 
 
 def test_commit_that_the_clone_lacks_counts_as_a_repair(checkout: Path) -> None:
@@ -176,7 +183,7 @@ def test_commit_that_the_clone_lacks_counts_as_a_repair(checkout: Path) -> None:
     path = checkout / RECORD
     path.write_text(path.read_text().replace(shipped_commit(checkout), "f" * 12))
 
-    assert (0, ["full", "endurance", "release"]) == qualify(checkout)
+    assert (0, ["release"]) == qualify(checkout)
 
 
 def test_again_discards_only_the_named_steps(
@@ -186,9 +193,9 @@ def test_again_discards_only_the_named_steps(
     with monkeypatch.context() as patch:
         patch.setenv("AGAIN", "1")
         assert (64, []) == qualify(checkout)
-        assert (1, []) == qualify(checkout, "soak", soak={"soak": shell("false")})
+        assert (1, []) == qualify(checkout, "full", full={"full": shell("false")})
 
-    assert (0, ["soak"]) == qualify(checkout)
+    assert (0, ["full"]) == qualify(checkout)
 
 
 def test_scheduled_workflow_names_steps_and_ignores_the_record() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from soak.levelling import SAMPLES_MIN, trend
-from soak.samples import Samples, Series, grown_objects
+from soak.samples import Samples, Series
 
 COUNT = 150  # about the samples of two hours
 SLACK = 4
@@ -58,13 +58,3 @@ def test_objects_that_appear_late_are_judged(tmp_path: Path) -> None:
         samples.add("step", {pods: 9, jobs: at - 15} if at > 15 else {pods: 9})
 
     assert {pods: False, jobs: True} == {key: t.is_growing for key, t in samples.trends().items()}
-
-
-def test_short_run_judges_only_the_number_of_objects() -> None:
-    pods, jobs, secrets = (Series("objects", kind) for kind in ("pod", "job", "secret"))
-    memory = Series("memory_mib", "member")
-
-    earlier = {pods: 9, secrets: 9, memory: 50}
-    later = {pods: 10, secrets: 12, jobs: 3, memory: 99}
-
-    assert ["job", "secret"] == grown_objects(earlier, later)
