@@ -79,7 +79,7 @@ def main() -> None:
     options = parser.parse_args()
     verify_checkout(options.checkout)
     record = {
-        "date": results.now(),
+        **results.origin(),
         "commit": results.commit_of(options.checkout),
         "rounds": options.rounds,
         "sizes": [measure(options.checkout, rows, options.rounds) for rows in options.rows],

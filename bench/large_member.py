@@ -20,7 +20,7 @@ The last four steps run under a load of `--rate` writes per second. Each step wi
 elections, and then looks for every insert that was acknowledged so far on every member. For a copy,
 `sent_ratio` divides the bytes that were sent by the state at the start plus the writes meanwhile.
 
-Each step saves its figures in `bench/results/large-member.json`, from which `bench.sizing_report`
+Each step saves its figures in `bench/results/large-member.json`, from which `bench.tables`
 writes the tables of the manual. With `--folder`, the cluster is kept, and later runs omit `load`.
 
 Note: it needs root for the cgroups, and five times `--mib` of disk space. Members and clients share
@@ -47,7 +47,6 @@ from typing import Any, NamedTuple
 import msgspec
 from bench import calibrate
 from bench.compare import results
-from bench.load import CREATE_COLLECTION, TEXT
 from bench.preload import preload
 from bench.steady_writes import SteadyWrites, Template
 
@@ -74,6 +73,8 @@ STEPS = (
 )
 MEMORY_BYTES = 1024 * MIB
 DOCUMENT_BYTES = 8000
+TEXT = "x" * 100  # the payload of a small document
+CREATE_COLLECTION = 'Collection.create({name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}})'
 TEXTS = incompressible_text(32 * MIB)  # longer than the distances at which zstd finds repetitions
 ADDRESSES = 15  # for three members, their replacements and a restored member
 UPDATE_EVERY = 20  # so many writes include one update of a large document
@@ -123,7 +124,7 @@ def main() -> None:
         folder = options.folder or Path(stack.enter_context(tempfile.TemporaryDirectory()))
         benchmark = Benchmark(stack, folder.resolve(), options)
         for step in options.steps or STEPS:
-            about = {"date": results.now(), "version": results.commit_of(results.ROOT)}
+            about = results.origin()
             figures = benchmark.run(step)
             print(step, json.dumps(figures), flush=True)
             figures |= about | {"machine": calibrate.measure(folder)}

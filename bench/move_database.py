@@ -40,8 +40,7 @@ def main() -> None:
     options = parser.parse_args()
     configure_collector()
     record = {
-        "date": results.now(),
-        "commit": results.commit_of(results.ROOT),
+        **results.origin(),
         "log_mib": options.log_mib,
         "runs": [measure(documents, options.log_mib * 2**20) for documents in DOCUMENTS],
     }

@@ -10,7 +10,6 @@ lost or the history is not linearizable. `--output` replaces only the selected o
 
 import argparse
 import contextlib
-import os
 import random
 import secrets
 import sys
@@ -21,10 +20,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from bench import operations_report
 from bench.compare import results
 from bench.compare.measure import Row
 from bench.compare.other_load import recording_other_load
+from bench.tables.operations import TITLES, objections, section
 
 from devcluster import deploy, sizes
 from devcluster.cluster import Cluster
@@ -264,19 +263,13 @@ def measure(sites: Sites, options: argparse.Namespace) -> results.Results:
     ledger = Ledger.load(cluster_folder())
     assert ledger is not None
     own_processes = partial(cgroups.processes, ledger.layout.cgroup)
-    commit = results.commit_of(results.ROOT)
     parts: results.Results = {}
-    for name in operations_report.TITLES:
+    for name in TITLES:
         if options.operations and name not in options.operations:
             continue
         operations.prepare(SCALED_MEMBERS if name == "scale-down" else MEMBERS)
         say(f"operations: {name}")
-        part = parts[name] = {
-            "date": results.now(),
-            "commit": commit,
-            "processors": os.cpu_count(),
-            "megabytes": options.megabytes,
-        }
+        part = parts[name] = results.origin() | {"megabytes": options.megabytes}
         with recording_other_load(part, own_processes):
             part |= getattr(operations, name.replace("-", "_"))()
         if options.output:
@@ -289,12 +282,12 @@ def main() -> int:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
-    names = ", ".join(operations_report.TITLES)
+    names = ", ".join(TITLES)
     add("operations", nargs="*", metavar="OPERATION", help=f"some of {names}; the default is all")
     add("--megabytes", type=int, default=10, help="the size of the documents in the cluster")
     add("--output", type=Path, help="a file for the results")
     options = parser.parse_args()
-    if unknown := [name for name in options.operations if name not in operations_report.TITLES]:
+    if unknown := [name for name in options.operations if name not in TITLES]:
         parser.error(f"no operation is named {unknown[0]}; choose from {names}")
     try:
         with kubernetes() as cluster, running_sites(cluster) as sites:
@@ -302,8 +295,8 @@ def main() -> int:
     except (Unavailable, CommandFailed, WaitTimeout) as error:
         print(error, *getattr(error, "__notes__", ()), sep="\n", file=sys.stderr)
         return 1
-    print(operations_report.section(parts))
-    print(*operations_report.objections(parts), sep="\n")
+    print(section(parts))
+    print(*objections(parts), sep="\n")
     return 0
 
 

@@ -169,7 +169,8 @@ def main() -> None:
     arguments = parser.parse_args()
     commit = results.commit_of(Path(arguments.python).parent)
     for part in arguments.parts:
-        result = {"commit": commit, "figures": uvloop.run(measure(arguments.python, part))}
+        result = results.origin() | {"commit": commit}
+        result["figures"] = uvloop.run(measure(arguments.python, part))
         print(part, json.dumps(result))
         if arguments.output:
             results.save(arguments.output, part, result)

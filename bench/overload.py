@@ -1,13 +1,13 @@
 """Benchmark of a three-member cluster that is offered more than it can serve.
 
-    make bench NAME=overload ARGS="[--publish]"
+    make bench NAME=overload ARGS="[--output bench/results/overload.json]"
 
 It uses the generator of `faunadb workload`, with a report and a read by ID. The read has a lighter
 client, because the workload's cannot exceed the cluster's capacity for it. For each query and CPU
 limit, it measures the capacity in a closed loop, and then offers multiples of it without a pause.
 Another process sends small reads with the same secret beside that load. A burst of reports, with
 three tries for each call, shows the time to recover. The run takes about five minutes, and the CPU
-limit needs root. `--publish` writes the table and the curves to the performance page.
+limit needs root.
 
 Note: the generator is one process that shares the CPUs with the members. It cannot offer every
 rate, so the results state the rate that was sent.
@@ -28,13 +28,13 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple, cast
 from urllib.parse import urlsplit
 
 import uvloop
-from bench.compare.charts import COLOURS, STYLE, WIDTH
-from bench.compare.report import NOT_MEASURED, PAGE
-from bench.compare.results import ROOT
+from bench.compare import results
+from bench.tables.overload import tables
 
 from faunadb.cli.connection import Connection
 from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy, open_client
@@ -48,10 +48,8 @@ SETUP = (
 )
 REPORT, READ = "Item.all().fold(0, (sum, item) => sum + item.n)", 'Item.byId("7")!.n'
 # The clients that measure a query's capacity, and the multiples of that which are offered.
-QUERIES = {"Report": (12, (0.7, 1, 2, 5, 10)), "Read by ID": (96, (0.7, 2, 10))}
+QUERIES = {"Report": (12, (0.7, 1, 2, 5, 10)), "Read by ID": (96, (0.7, 2))}
 TIMEOUT_S, BURST_S, BYSTANDER_RATE = 5, 5, 20
-SECTION = re.compile(r"(<!-- overload -->\n).*?(<!-- end of overload -->)", re.DOTALL)
-RESULTS, CHART = ROOT / "bench/results/overload.json", PAGE.with_name("overload.svg")
 IN_FLIGHT_MAX, PIPELINES = 30_000, 192
 Series = dict[str, Any]
 Send = Callable[[], Awaitable[str]]  # returns an error code, or "" for a success
@@ -273,68 +271,12 @@ def loaded_cluster(millicores: int) -> Iterator[Cluster]:
         yield members
 
 
-def tables(results: dict[str, Series]) -> str:
-    lines = [
-        "| Load | Planned | Offered | Succeeded | 429 | Other errors | Small reads: p99 | Failed |",
-        "|---|--:|--:|--:|--:|--:|--:|--:|",
-    ]
-    lines += [
-        f"| {name} | {p['factor']:.0%} | {p['offered'] / series['capacity']:.0%} "
-        f"| {p['succeeded'] / series['capacity']:.0%} | {p['refused']:,} | {p['failed']:,} "
-        f"| {p['small_p99_s'] * 1000:,.0f} ms | {p['small_failed']} |"
-        for name, series in results.items()
-        for p in series["points"]
-    ]
-    lines += ["", "| Load | Capacity per second | Seconds to recover from a burst | Elections |"]
-    lines.append("|---|--:|--:|--:|")
-    for name, series in results.items():
-        recovery = series.get("recovery_s", "")
-        shown = "did not recover" if recovery is None else recovery
-        lines.append(f"| {name} | {series['capacity']:,.0f} | {shown} | {series['elections']} |")
-    return "\n".join(lines)
-
-
-def chart(results: dict[str, Series]) -> str:
-    """Return the curves of successful against offered requests as SVG."""
-    left, bottom, per_offered, per_succeeded = 60, 310, 58, 170
-    title = "Successful against offered requests, relative to the capacity"
-    shapes = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} 345" role="img">',
-        f"<title>{title}</title><style>{STYLE}</style>",
-        f'<rect class="page" width="{WIDTH}" height="345" rx="6"/>',
-        f'<text class="title" x="16" y="26">{title}</text>',
-    ]
-    for share in (0, 0.5, 1):
-        y = bottom - share * per_succeeded
-        shapes.append(f'<path d="M{left} {y}H{WIDTH - 16}" stroke="#8888"/>')
-        shapes.append(f'<text x="16" y="{y + 4}">{share:.0%}</text>')
-    shapes += [f'<text x="{left + n * per_offered - 6}" y="330">{n}x</text>' for n in range(11)]
-    for n, (name, colour) in enumerate(zip(results, COLOURS.values(), strict=False)):
-        capacity, x = results[name]["capacity"], 16 + 175 * n
-        points = " ".join(
-            f"{left + p['offered'] / capacity * per_offered:.0f},"
-            f"{bottom - p['succeeded'] / capacity * per_succeeded:.0f}"
-            for p in results[name]["points"]
-        )
-        line = f"M{x} 46h12M{left},{bottom} {points}"
-        shapes.append(f'<path d="{line}" fill="none" stroke="{colour}" stroke-width="3"/>')
-        shapes.append(f'<text x="{x + 17}" y="50">{name}</text>')
-    return "\n".join([*shapes, "</svg>\n"])
-
-
-def page(results: dict[str, Series]) -> str:
-    """Return the performance page with its section on overload replaced."""
-    text = f"![Successful against offered requests]({CHART.name})\n\n{tables(results)}"
-    text = text if results else NOT_MEASURED
-    return SECTION.sub(lambda m: f"{m[1]}\n{text}\n\n{m[2]}", PAGE.read_text())
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--millicores", type=int, nargs="+", default=[250, 0], help="0 is no limit")
     parser.add_argument("--seconds", type=float, default=12, help="the length of each step")
-    parser.add_argument("--publish", action="store_true")
-    options, results = parser.parse_args(), {}
+    parser.add_argument("--output", type=Path, help="a file for the results")
+    options, loads = parser.parse_args(), {}
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     for millicores in options.millicores:
@@ -343,12 +285,11 @@ def main() -> None:
                 name = f"{query}, {millicores}m CPU" if millicores else f"{query}, no limit"
                 print(f"Measuring: {name}", flush=True)
                 with contextlib.redirect_stdout(io.StringIO()):  # the generator's progress
-                    results[name] = uvloop.run(measure(members, query, options.seconds))
-    print(tables(results))
-    if options.publish:
-        RESULTS.write_text(json.dumps(results, indent=1) + "\n")
-        CHART.write_text(chart(results))
-        PAGE.write_text(page(results))
+                    series = uvloop.run(measure(members, query, options.seconds))
+                loads[name] = results.origin() | series
+                if options.output:
+                    results.save(options.output, name, loads[name])
+    print(tables(loads))
 
 
 if __name__ == "__main__":

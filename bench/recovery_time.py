@@ -9,7 +9,7 @@ runs from the creation of the FaunaRestore to the first acknowledged write. The 
 restore is the start of the next replay.
 
 Each result is saved at once in `bench/results/recovery-time.json`, and a later run skips the cases
-in that file. `make bench NAME=sizing_report` writes them into the manual.
+in that file. `make bench NAME=tables` writes them into the manual.
 """
 
 import argparse
@@ -24,6 +24,8 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
+
+from bench.compare import results
 
 from devcluster.commands import wait_for
 from fauna_client import Client
@@ -215,7 +217,7 @@ def main() -> None:
                 ) as env:
                     for row in run_cases(GrowingCluster(env, KINDS[name]), name, list(cases)):
                         rows.append(row)
-                        result = {"cores": os.cpu_count(), "runs": rows}
+                        result = results.origin() | {"runs": rows}
                         options.output.write_text(json.dumps(result, indent=2) + "\n")
                         print(summary(row), flush=True)
             finally:

@@ -87,8 +87,7 @@ def main() -> None:
 
 def run_part(name: str, options: argparse.Namespace) -> results.Part:
     part: results.Part = {
-        "date": results.now(),
-        "commit": results.commit_of(results.ROOT),
+        **results.origin(),
         "peers": [*POSTGRES.ingredients, *DUCKDB.ingredients],
         "memory_mib": options.memory_mib,
         "rounds": options.rounds,

@@ -8,15 +8,13 @@
     orders-low    order entry with a warehouse for each client
     orders-high   order entry with one warehouse for all clients
     cores         `pages` on one member, with a quota of one core and of two
-    read-points   `pages` on the followers only, for the part of a read that the leader must do
-    replication   small writes of one client on the leader, for the cost of each further follower
 
 Each member has a CPU quota of its own, which needs root. The load generator is outside the quotas,
 and chooses the members as `faunadb workload` does. All clusters stay up, and one has clients at a
 time. The baseline is another checkout, which runs only in the last size. To update the manual:
 
     make bench NAME=scaling ARGS="--output bench/results/scaling.json"
-    make bench NAME=sizing_report
+    make bench NAME=tables
 
 Note: the quota has a period of 10 ms, so a member behaves like one with a slow core. With the
 period of Kubernetes, 100 ms, the pauses of a small quota would dominate the results.
@@ -25,7 +23,6 @@ period of Kubernetes, 100 ms, the pauses of a small quota would dominate the res
 import argparse
 import asyncio
 import json
-import os
 import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
@@ -43,7 +40,7 @@ from bench.compare.measure import Row, cpu_s
 from bench.compare.orders.terminals import WAREHOUSES, Terminal
 from bench.compare.other_load import recording_other_load
 from bench.compare.systems import environment_of, is_listening, verify_checkout
-from bench.scaling_report import Side, means
+from bench.tables.scaling import Side, means
 
 from devcluster.providers.local import cgroups
 from faunadb.cli.connection import Connection
@@ -60,18 +57,11 @@ WARM_UP_S = 1.0  # without the quota, which fills the caches, and again with it
 
 
 class Tracker(Teams):
-    """The application `teams` with two more transactions, and without live queries."""
+    """The application `teams` with one more transaction, and without live queries."""
 
     @classmethod
     def source(cls, file: str) -> str:
         return Teams.source(file)
-
-    async def load(self) -> None:
-        await self.client.query('Collection.create({ name: "Event" }).name', {}, None)
-        await super().load()
-
-    async def small_write(self) -> None:
-        await self.client.query("Event.create({}).id", {}, None)
 
     async def page(self) -> None:
         _, token, team = self._session()
@@ -83,16 +73,12 @@ class Tracker(Teams):
 
 
 class Workload(NamedTuple):
-    """The transactions with their weights. The clients of `orders` share `homes` warehouses.
-
-    `targets` selects the members that the clients know, from a list that begins with the leader.
-    """
+    """The transactions with their weights. The clients of `orders` share `homes` warehouses."""
 
     application: type[Application]
     weights: Mapping[str, int]
     clients: int
     homes: int = 0
-    targets: slice = slice(None)
     quota_share: float = 1.0
     time_factor: float = 1.0  # for slow transactions, of which a run would count too few
 
@@ -105,8 +91,6 @@ WORKLOADS = {
     "orders-low": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=WAREHOUSES),
     "orders-high": Workload(Terminal, Terminal.weights, WAREHOUSES, homes=1),
     "cores": Workload(Tracker, {"page": 1}, 16),
-    "read-points": Workload(Tracker, {"page": 1}, 32, targets=slice(1, None)),
-    "replication": Workload(Tracker, {"small_write": 1}, 1, targets=slice(1)),
 }
 SCALES = {Tracker: 1, Terminal: WAREHOUSES}
 
@@ -207,9 +191,8 @@ async def measure(deployment: Deployment, name: str, settle_s: float, seconds: f
     ordered = [leader, *members.followers()]
     pids = [member.pid for member in ordered]
     application = deployment.applications[workload.application]
-    endpoints = deque(member.address.endpoint for member in ordered[workload.targets])
-    application.client.endpoints = endpoints
-    is_balanced = len(endpoints) == len(ordered) > 1 and not deployment.side.is_baseline
+    application.client.endpoints = deque(member.address.endpoint for member in ordered)
+    is_balanced = len(ordered) > 1 and not deployment.side.is_baseline
     row: Row = {"workload": name, **deployment.side._asdict()}
     async with running(application, workload) as outcomes:
         await asyncio.sleep(WARM_UP_S)
@@ -237,13 +220,8 @@ async def measure(deployment: Deployment, name: str, settle_s: float, seconds: f
 
 def sides_of(name: str, options: argparse.Namespace) -> list[Side]:
     sides = [Side(count, options.millicores) for count in options.members]
-    match name:
-        case "cores":
-            sides = [Side(1, 1000), Side(1, 2000)]
-        case "read-points":
-            return [side for side in sides[-1:] if side.members > 1]
-        case "replication":
-            return sides[-2:]
+    if name == "cores":
+        sides = [Side(1, 1000), Side(1, 2000)]
     return [*sides, sides[-1]._replace(is_baseline=True)] if options.baseline else sides
 
 
@@ -307,10 +285,8 @@ def main() -> None:
     for checkout in filter(None, (results.ROOT, options.baseline)):
         verify_checkout(checkout)
     record = {
-        "date": results.now(),
-        "commit": results.commit_of(results.ROOT),
+        **results.origin(),
         "baseline": options.baseline and results.commit_of(options.baseline),
-        "processors": os.cpu_count(),
         "seconds": options.seconds,
     }
     with own_cpu_weight(CPU_WEIGHT):

@@ -10,7 +10,7 @@
 In the step `documents`, each kind is written to a fresh member. Its size is the growth of
 `faunadb_db_size_in_use_bytes`, the figure that counts against a volume's data limit, divided by the
 number of versions written. The results are saved in `bench/results/sizing.json`, from which
-`bench.sizing_report` writes the tables of the manual.
+`bench.tables` writes the tables of the manual.
 """
 
 import argparse
@@ -26,6 +26,8 @@ from http.client import HTTPConnection
 from pathlib import Path
 from random import Random
 from typing import Any
+
+from bench.compare import results
 
 from faunadb.disk.checkpoint import INTERVAL_S
 from faunadb.disk.lmdb_engine import LmdbEngine
@@ -80,7 +82,7 @@ def save(step: str, figures: Figures, output: Path) -> None:
     """Print the figures of a step, and add them to the result file."""
     print(step, json.dumps(figures), flush=True)
     saved = json.loads(output.read_text()) if output.exists() else {}
-    output.write_text(json.dumps(saved | figures, indent=2) + "\n")
+    output.write_text(json.dumps(saved | figures | results.origin(), indent=2) + "\n")
 
 
 def _measure_documents() -> Figures:

@@ -1,7 +1,9 @@
 """A write load that continues through failures, and remembers every acknowledged write."""
 
 import asyncio
+import json
 import random
+import re
 import threading
 import time
 from collections.abc import Callable
@@ -11,13 +13,14 @@ from itertools import count, pairwise
 from typing import Any, Self
 
 import uvloop
-from bench import load
 
-from support.process.cluster import Cluster
+from support.process.cluster import SECRET, Cluster
 
 CLIENTS = 16
 RESPONSE_S_MAX = 20.0
 RETRY_S = 0.02
+WARMUP_S = 1.0
+LENGTH = re.compile(rb"\r\ncontent-length: (\d+)", re.IGNORECASE)
 Template = Callable[[int], list[object]]  # the query for a number that no other write has
 
 
@@ -46,7 +49,7 @@ class SteadyWrites:
 
     def __enter__(self) -> Self:
         self._thread.start()
-        time.sleep(load.WARMUP_S)
+        time.sleep(WARMUP_S)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -99,13 +102,23 @@ class SteadyWrites:
         """Send one write. Return False if the member closes the connection to balance its load."""
         number, is_acknowledged = next(self._numbers), False
         try:
-            writer.write(load.request(self._template(number)))
+            writer.write(_request(self._template(number)))
             async with asyncio.timeout(RESPONSE_S_MAX):
-                head = await reader.readuntil(load.HEAD_END)
-                length = load.LENGTH.search(head)
+                head = await reader.readuntil(b"\r\n\r\n")
+                length = LENGTH.search(head)
                 assert length is not None, head
                 await reader.readexactly(int(length[1]))
             is_acknowledged = head.startswith(b"HTTP/1.1 200")
         finally:
             self.writes.append(Write(number, start_s, time.monotonic(), is_acknowledged))
         return b"connection: close" not in head.lower()
+
+
+def _request(template: list[object]) -> bytes:
+    """Return the HTTP request for a query template."""
+    body = json.dumps({"query": {"fql": template}}, separators=(",", ":")).encode()
+    head = (
+        f"POST /query/1 HTTP/1.1\r\nhost: bench\r\nauthorization: Bearer {SECRET}\r\n"
+        f"x-format: tagged\r\ncontent-length: {len(body)}\r\n\r\n"
+    )
+    return head.encode() + body

@@ -2,8 +2,8 @@
 
     make bench ARGS="[--baseline DIRECTORY] [--minutes 20] [PART ...]"
 
-    mongodb       small operations and scans, beside linearizable and majority reads of MongoDB
-    large         CPU time of a bulk load, count(), a filtered scan, a page and an index build
+    mongodb       small operations and indexed queries, beside MongoDB's two read concerns
+    large         CPU time of a bulk load, a page and an index build
     catch-up      a new member's rate, and a backup, a restore and a replica beside PostgreSQL
     replicas      the leader's CPU time for each read that a read replica serves
     write-costs   the CPU time that an index and a declared aggregate add to a create
@@ -16,7 +16,7 @@
 
 The result file is saved after each session, in which one system is measured. A session that fails
 is recorded, and the next one starts. A run of all parts replaces the file, and a run of named parts
-replaces only those. `bench.compare.report` turns the file into `docs/explanation/performance.md`.
+replaces only those. `bench.tables` writes the figures into the manual.
 `bench/README.md` describes the method.
 """
 
@@ -151,7 +151,7 @@ class Progress:
         """Run a part and return the number of failed sessions and runs with errors."""
         versions = {system: results.commit_of(path) for system, path in settings.checkouts.items()}
         part: results.Part = {
-            "date": results.now(),
+            **results.origin(),
             "versions": versions | {recipe.name: recipe.version for recipe in OTHER_SYSTEMS},
             "machine": calibrate.measure(Path(tempfile.gettempdir())),
             "seconds": settings.seconds,

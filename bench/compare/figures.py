@@ -3,7 +3,7 @@
 import statistics
 from dataclasses import dataclass
 
-from bench.compare.parts import PAGE_CLIENTS
+from bench.compare.parts import INDEX_QUERIES, PAGE_CLIENTS
 from bench.compare.results import Results
 from bench.compare.workloads import BLOG_PAGES
 
@@ -28,16 +28,10 @@ TITLES = {
     "page-authors": "With authors",
     "page-counts": "With authors and counts",
     "page-flags": "With authors, counts and flags",
-    "count": "count()",
-    "filtered-scan": "Filtered scan",
-    "top-10": "Top 10 without an index",
-    "grouped-sum": "Sum by 100 groups",
-    "declared-sum": "Declared sum by 100 groups",
     "page-20": "Users: page of 20",
     "covered-page": "Users: covered page of 20",
     "index-count": "Users: count within an index",
     "distinct-terms": "Users: distinct terms of an index",
-    "array-filter": "Users: filter on an array and a substring",
     "bulk-load": "Bulk load",
     "index-build": "Index build",
     "index-page": "Index page of 64",
@@ -84,13 +78,9 @@ FIXED_RATE = [Case("basic", name, 64, fixed_rate=True) for name in ("create", "r
 APPLICATIONS = cases("applications", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-e", "checkout")
 ORDERS = cases("orders", "orders-low", "orders-high")
 PAGES = [Case("pages", name, clients) for name in BLOG_PAGES for clients in PAGE_CLIENTS]
-LARGE = cases("large", "count", "filtered-scan", "index-page")
+LARGE = cases("large", "index-page")
 LOADING = cases("large", "bulk-load", "index-build")
-REPORTS = cases("mongodb", "count", "filtered-scan", "top-10", "grouped-sum", "declared-sum")
-MONGODB = [
-    *creates_and_reads("mongodb"),
-    *cases("mongodb", "page-20", "covered-page", "index-count", "distinct-terms", "array-filter"),
-]
+MONGODB = [*creates_and_reads("mongodb"), *cases("mongodb", *INDEX_QUERIES)]
 WRITE_COSTS = cases("write-costs", "create", "create-with-aggregate", "create-with-index")
 RECOVERY = cases("catch-up", *RECOVERY_TITLES)
 CATCH_UP = Case("catch-up", "catch-up")

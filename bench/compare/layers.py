@@ -75,7 +75,7 @@ def run(settings: parts.Settings, name: str, clients: int, *, multiplexed: bool)
     """Run a workload of this checkout as the last measurement of a session."""
     if name == "catch-up":
         list(parts.new_member(settings))
-    elif name in (*parts.QUERIES, *ONCE):
+    elif name in ("count", "filtered-scan", "index-page", *ONCE):
         (row,) = parts.large_operations(settings, "faunadb", only=name)
         assert not row["errors"], row
     else:

@@ -18,7 +18,7 @@ from statistics import median
 from bench.compare import recovery, results, workloads
 from bench.compare.measure import Meter, Row
 from bench.compare.orders.measure import CONTENTION, order_entry
-from bench.compare.parts import BASELINE, SCANS, Settings
+from bench.compare.parts import BASELINE, INDEX_QUERIES, Settings
 from bench.compare.systems import verify_checkout
 
 OURS = "faunadb"
@@ -31,6 +31,7 @@ SMALL = {  # the systems for each workload and number of clients
 FIGURES = ("cpu_us", "leader_cpu_us", "per_second")
 LOADED_DOCUMENTS = 10_000  # in each round
 BACKED_UP = (recovery.Dataset("small", 50_000), recovery.Dataset("large", 5000))
+SCANS = ("count", "filtered-scan", "top-10", "grouped-sum", "array-filter")
 
 
 def compare(title: str, sides: Mapping[str, Callable[[], Iterable[Row]]], rounds: int) -> None:
@@ -95,7 +96,7 @@ def scans(settings: Settings) -> None:
         meters = {name: settings.meter(systems[name], settings.large_documents) for name in systems}
         for meter in meters.values():
             meter.load("Item", "User")
-        for workload in SCANS:
+        for workload in (*SCANS, *INDEX_QUERIES):
             sides = {name: _one(meter.run, workload, 1) for name, meter in meters.items()}
             compare("", sides, settings.rounds)
         items = [workloads.item(workloads.FIRST_KEY + n) for n in range(LOADED_DOCUMENTS)]

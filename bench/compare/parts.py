@@ -29,18 +29,7 @@ BASELINE = "baseline"  # another checkout of this database
 CLIENTS = (1, 64, 512)
 BASIC = ("read", "create")  # reads come first, so that every system reads the same data
 APPLICATIONS = ("ycsb-c", "ycsb-b", "ycsb-a", "ycsb-e", "checkout")
-QUERIES = ("count", "filtered-scan", "index-page")
-SCANS = (
-    "count",
-    "filtered-scan",
-    "top-10",
-    "grouped-sum",
-    "page-20",
-    "covered-page",
-    "index-count",
-    "distinct-terms",
-    "array-filter",
-)
+INDEX_QUERIES = ("page-20", "covered-page", "index-count", "distinct-terms")
 CREATES = ("create", "create-with-aggregate", "create-with-index")
 PAGE_CLIENTS = (1, 8)
 REPLICA_CLIENTS = (1, 32)
@@ -184,7 +173,7 @@ def _pages(settings: Settings, name: str) -> Iterator[Row]:
 def large(settings: Settings) -> list[Session]:
     fixed_s = {"faunadb": 8 + settings.large_documents / 4000, "postgresql": 8}
     return [
-        Session(name, partial(large_operations, settings, name), len(QUERIES), fixed_s[name])
+        Session(name, partial(large_operations, settings, name), 1, fixed_s[name])
         for name in fixed_s
     ]
 
@@ -197,7 +186,7 @@ def large_operations(settings: Settings, name: str, only: str = "") -> Iterator[
         system.load("WarmUp", items[:2000], ids=False)  # starts the worker processes
         loaded = meter.once("bulk-load", partial(system.load, "Item", items, ids=False))
         meter.settle()
-        for workload in [only] if only else ["bulk-load", *QUERIES, "index-build"]:
+        for workload in [only] if only else ["bulk-load", "index-page", "index-build"]:
             if workload == "bulk-load":
                 yield loaded
             elif workload == "index-build":
@@ -210,7 +199,7 @@ def large_operations(settings: Settings, name: str, only: str = "") -> Iterator[
 
 
 def against_mongodb(settings: Settings) -> list[Session]:
-    reads, fixed_s = len(SCANS) + 1 + len(CLIENTS), 20 + settings.large_documents / 1600
+    reads, fixed_s = len(INDEX_QUERIES) + len(CLIENTS), 20 + settings.large_documents / 1600
     return [
         Session("faunadb", partial(_ours_beside_mongodb, settings), reads + len(CLIENTS), fixed_s),
         Session("mongodb", partial(_mongodb, settings), 2 * reads + len(CLIENTS), fixed_s),
@@ -221,7 +210,7 @@ def _ours_beside_mongodb(settings: Settings) -> Iterator[Row]:
     with settings.start("faunadb", 3) as system:
         meter = settings.meter(system, settings.large_documents)
         meter.load("Item", "User")
-        yield from _scans_and_reads(meter)
+        yield from _reads(meter)
         yield from (meter.run("create", clients) for clients in CLIENTS)
 
 
@@ -229,16 +218,14 @@ def _mongodb(settings: Settings) -> Iterator[Row]:
     with mongodb(3) as system:
         meter = settings.meter(system, settings.large_documents)
         meter.load("Item", "User")
-        yield from _scans_and_reads(meter)
+        yield from _reads(meter)
         system.read_concern = "majority"
-        yield from (row | {"system": "mongodb-majority"} for row in _scans_and_reads(meter))
+        yield from (row | {"system": "mongodb-majority"} for row in _reads(meter))
         yield from (meter.run("create", clients) for clients in CLIENTS)
 
 
-def _scans_and_reads(meter: Meter) -> Iterator[Row]:
-    yield from (meter.run(workload, 1) | {"documents": meter.documents} for workload in SCANS)
-    with meter.system.aggregates():
-        yield meter.run("declared-sum", 1) | {"documents": meter.documents}
+def _reads(meter: Meter) -> Iterator[Row]:
+    yield from (meter.run(name, 1) | {"documents": meter.documents} for name in INDEX_QUERIES)
     yield from (meter.run("read", clients) for clients in CLIENTS)
 
 

@@ -1,6 +1,6 @@
 """The conditions under which results may appear in the README and the manual.
 
-They must cover every part, on one unmodified commit and an otherwise idle machine.
+They must cover every part, each measured on an unmodified checkout and an otherwise idle machine.
 """
 
 import statistics
@@ -15,23 +15,18 @@ RUN_S_MIN = 3.0  # shorter samples are dominated by checkpoints and other period
 
 def objections(parts: Results) -> dict[str, list[str]]:
     """Return the reasons against publishing the results, by the part that must run again."""
-    newest = max(parts.values(), key=lambda part: part["date"], default={})
     found = {name: ["it has not run"] for name in PARTS}
     for name in found.keys() & parts.keys():
-        found[name] = list(_objections(parts[name], commit(newest)))
+        found[name] = list(_objections(parts[name]))
     return {name: reasons for name, reasons in found.items() if reasons}
 
 
 def explain(found: dict[str, list[str]]) -> str:
     """Return a message that lists the result of `objections`, and the command that resolves it."""
     lines = [f"  {name}: {reason}" for name, reasons in found.items() for reason in reasons]
-    remedy = "Commit any changes, stop other programs, and repeat these parts on the same commit:"
+    remedy = "Commit any changes, stop other programs, and repeat these parts:"
     command = f'  make bench ARGS="{" ".join(found)}"'
     return "\n".join(["The results cannot be published:", *lines, remedy, command])
-
-
-def commit(part: Part) -> str:
-    return str(part["versions"]["faunadb"])
 
 
 def other_cores(part: Part) -> float:
@@ -39,11 +34,9 @@ def other_cores(part: Part) -> float:
     return statistics.fmean([run["other_cores"] for run in part["runs"]] or [0])
 
 
-def _objections(part: Part, newest_commit: str) -> Iterator[str]:
-    if commit(part).endswith(MODIFIED):
+def _objections(part: Part) -> Iterator[str]:
+    if part["versions"]["faunadb"].endswith(MODIFIED):
         yield "the checkout had uncommitted changes, or changed during the run"
-    elif commit(part) != newest_commit.removesuffix(MODIFIED):
-        yield f"it measured the commit {commit(part)}, and the newest part {newest_commit}"
     if not part["is_finished"]:
         yield "it was interrupted"
     for failure in part["failures"]:

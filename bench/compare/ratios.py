@@ -20,7 +20,6 @@ from bench.compare.figures import (
     ORDERS,
     PAGES,
     RECOVERY,
-    REPORTS,
     WRITE_COSTS,
     Case,
     Figures,
@@ -32,8 +31,8 @@ KEYS = {"cpu_us": "Server CPU time", "leader_cpu_us": "Leader CPU time", "per_se
 COMPARISONS = (
     ("cpu_us", BASELINE, BASIC + APPLICATIONS + RECOVERY),
     ("per_second", "etcd", BASIC + APPLICATIONS),
-    ("cpu_us", "MongoDB", MONGODB + REPORTS),
-    ("cpu_us", "MongoDB, majority reads", MONGODB + REPORTS + PAGES),
+    ("cpu_us", "MongoDB", MONGODB),
+    ("cpu_us", "MongoDB, majority reads", MONGODB + PAGES),
     ("cpu_us", "PostgreSQL", LARGE + LOADING + RECOVERY),
     *(
         (key, other, ORDERS + PAGES)

@@ -2,16 +2,18 @@
 
 import datetime as dt
 import json
+import os
 import re
 import subprocess
+import tomllib
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-RESULTS = ROOT / "bench" / "results" / "comparison.json"
+FOLDER = ROOT / "bench" / "results"
+RESULTS = FOLDER / "comparison.json"
 MODIFIED = " (modified)"
-# The files that a run, its report and `make qualify` write
-NOT_SOURCES = ("bench/results", "docs", "*.md", "tests/qualification.txt")
+NOT_SOURCES = ("bench/results", "docs", "*.md")  # the files that a run and its tables change
 Part = dict[str, Any]
 Results = dict[str, Part]  # by the name of the part
 
@@ -29,16 +31,14 @@ def save(path: Path, name: str, part: Part) -> None:
     unfinished.replace(path)
 
 
-def save_dated(result: Part, name: str) -> None:
-    """Print a result that no page shows, and save it in a file with its `date` and `name`."""
-    path = RESULTS.with_name(f"{result['date'].replace(':', '')[:15]}-{name}.json")
-    path.write_text(json.dumps(result, indent=1) + "\n")
-    print(json.dumps(result, indent=1))
-    print(f"written to {path.relative_to(ROOT)}")
-
-
-def now() -> str:
-    return dt.datetime.now(dt.UTC).isoformat(timespec="seconds")
+def origin() -> Part:
+    """Return when and on what a measurement runs. The tables show the version and the cores."""
+    return {
+        "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
+        "version": tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"],
+        "commit": commit_of(ROOT),
+        "processors": os.cpu_count(),
+    }
 
 
 def commit_of(checkout: Path) -> str:

@@ -63,11 +63,6 @@ class System(ABC):
         """Add an index to `Item` and wait until it can be used."""
         raise NotImplementedError
 
-    @contextmanager
-    def aggregates(self) -> Iterator[None]:
-        """Keep a count and a sum for each category of `Item` in the block, if the system can."""
-        yield
-
 
 def batches(documents: Sequence[Document], size: int) -> Iterator[Sequence[Document]]:
     return (documents[start : start + size] for start in range(0, len(documents), size))
@@ -143,17 +138,6 @@ class Fauna(System):
         while self.leader.query("Item.definition.indexes.byPrice.status").data != "complete":
             time.sleep(0.1 + (time.monotonic() - start_s) / 10)  # each poll costs CPU time
         assert self.leader.query("Item.byPrice(1).first()!.price").data == 1
-
-    @contextmanager
-    def aggregates(self) -> Iterator[None]:
-        assert self.leader.query(workloads.FQL_AGGREGATES).data
-        start_s, indexes = time.monotonic(), f"{self.leader.address.endpoint}/schema/1/indexes"
-        headers = {"authorization": f"Bearer {self._secret}"}
-        while '"building"' in httpx.get(indexes, headers=headers).raise_for_status().text:
-            time.sleep(0.1 + (time.monotonic() - start_s) / 10)
-        self.settle()
-        yield
-        assert self.leader.query(workloads.FQL_NO_AGGREGATES).data
 
     def job(self, workload: Workload, clients: int, *, multiplexed: bool) -> Job:  # noqa: ARG002
         protocol = "http2" if multiplexed else "http1"

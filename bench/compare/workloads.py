@@ -260,9 +260,6 @@ FQL_ON_DEMAND = {  # created when they are loaded, because a baseline may not su
       terms: [{field: ".category"}], aggregates: [{kind: "sum", field: ".price"}]}}})""",
 }
 FQL_NEW_INDEX = 'Item.definition.update({indexes: {byPrice: {terms: [{field: ".price"}]}}})'
-FQL_AGGREGATES = """Item.definition.update({indexes: {byCategory: {
-  aggregates: [{kind: "count"}, {kind: "sum", field: ".price"}]}}})"""
-FQL_NO_AGGREGATES = "Item.definition.update({indexes: {byCategory: {aggregates: null}}})"
 SQL_NEW_INDEX = "create index on item (((doc->'price')::int), id);"
 SQL_SCHEMA = """
 create table item (
@@ -364,7 +361,6 @@ def workloads(documents: int) -> Mapping[str, Workload]:
             documents=10,
         ),
         "grouped-sum": grouped_sum,
-        "declared-sum": grouped_sum,  # within `System.aggregates`
         "index-page": Workload(((1, INDEX_PAGE),)),
         **{name: Workload(((1, page),), ()) for name, (_, page) in BLOG_PAGES.items()},
         **_user_queries([user(key) for key in keys]),

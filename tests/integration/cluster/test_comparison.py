@@ -24,7 +24,7 @@ def test_every_section_of_the_page_is_measured(tmp_path: Path) -> None:
 
     output = run("bench.compare", *TINY, "--rounds=1", f"--output={results}")
     profile = run("bench.compare.layers", "create:8:http2", *TINY, "--seconds=2")
-    run("bench.compare.report", f"--results={results}", f"--preview={page}")
+    run("bench.tables", f"--results={results}", f"--preview={page}")
 
     assert "not been measured" not in page.read_text()
     assert "Throughput against etcd" in output
