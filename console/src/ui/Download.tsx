@@ -53,8 +53,9 @@ function DownloadDialog({ client, name, source, onClose }: Props & { onClose(): 
         or to keep the type of every value, use <code>faunadb export</code>.
       </p>
       <p>
-        A spreadsheet rounds numbers of more than 15 digits, such as IDs. Import those columns of a
-        CSV file as text.
+        Open a CSV file with the comma as its separator, and import IDs as text, because a
+        spreadsheet rounds numbers of more than 15 digits. Text that could become a formula gets an
+        apostrophe. JSON keeps all text as it is.
       </p>
       <p class="buttons">
         {(["CSV", "JSON"] as const).map((format) => (

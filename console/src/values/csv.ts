@@ -4,12 +4,12 @@ import { formatJsonLine } from "./format";
 import { asRecords, fieldsOf, tagged, type Value } from "./value";
 
 const BYTE_ORDER_MARK = "\ufeff"; // Without it, Excel does not read the file as UTF-8.
-// The beginning of a cell that a spreadsheet would evaluate, including the full-width signs.
-const FORMULA = /^[\t\r\n]|^\s*[=+\-@\uff1d\uff0b\uff0d\uff20]/;
+// The places at which a spreadsheet would begin a formula, including the full-width signs. One that
+// splits lines at semicolons or tabs ignores our quotes, so a cell can begin inside a text.
+const FORMULA =
+  /^(?=[\t\r\n])|(?<=^|[;\t\r\n])(?=(?:"|[^\S\t\r\n])*[=+\-@\uff1d\uff0b\uff0d\uff20])/g;
 
-function textCell(text: string): string {
-  return `"${FORMULA.test(text) ? "'" : ""}${text.replaceAll('"', '""')}"`;
-}
+const textCell = (text: string) => `"${text.replace(FORMULA, "'").replaceAll('"', '""')}"`;
 
 function cell(value: Value = null): string {
   if (value === null) return "";

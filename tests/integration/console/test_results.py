@@ -34,6 +34,26 @@ def test_row_without_fields_leaves_the_columns_of_the_others(tab: Tab) -> None:
     assert [["1", "2"], ["", ""], ["3", "4"]] == [[*row.values()] for row in download_csv(tab)]
 
 
+def test_csv_has_no_formula_with_any_separator(tab: Tab, database: Database) -> None:
+    texts = [
+        f"{start}{separator}{padding}{sign}1+1;b"
+        for start in ("", "a")
+        for separator in (";", "\t", "\n", "\r\n", ",")
+        for padding in ("", " ", '"')
+        for sign in "=+-@"
+    ]
+    database.query("texts.forEach(t => Thing.create({ text: t, list: [t] }))", texts=texts)
+    tab.run("Thing.all() { id, text, list }")
+
+    content = download(tab, "CSV")
+
+    for separator in ",;\t":
+        rows = csv.reader(io.StringIO(content, newline=""), delimiter=separator)
+        assert [] == [cell for row in rows for cell in row if cell.lstrip().startswith((*"=+-@",))]
+    rows = csv.DictReader(io.StringIO(content, newline=""))
+    assert texts == [row["text"].replace("'", "") for row in rows]
+
+
 def test_download_has_every_element_of_nested_sets(tab: Tab, database: Database) -> None:
     database.query("Set.sequence(0, 42).forEach(n => Thing.create({ n: n }))")
     tab.run("[{ all: Thing.all().map(t => { n: t.n, inner: [Thing.all().map(.n)] }) }]")

@@ -231,7 +231,7 @@ def test_index_view_follows_a_build(tab: Tab, database: Database) -> None:
 
 
 def test_download_has_all_pages_and_no_formulas(tab: Tab, database: Database) -> None:
-    formulas = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", "\r=1", " =1", "\uff1d1"]
+    formulas = ["=1+1", "+1", "-1", "@SUM(A1)", "\t1", "\r1", " =1", "\uff1d1"]
     texts = [*formulas, 'a,"b"\nç', *["plain"] * 50]
     database.query("texts.forEach(text => Thing.create({ '=text': text, n: -1 }))", texts=texts)
     open_collection(tab, "Thing")
