@@ -8,6 +8,9 @@ PAGES = f"{LAWS}/test_pages.py"
 PASSED = f"{LAWS}/test_passed_documents.py"
 HIDING = f"{PASSED}::test_hiding_a_passed_document_changes_nothing_or_fails_the_call"
 SNAPSHOT = f"{LAWS}/test_function_cursors.py::test_cursor_shows_its_snapshot_or_is_refused"
+TYPE_CHANGES = (
+    f"{LAWS}/test_type_changes.py::test_change_is_accepted_exactly_if_every_document_fits"
+)
 CHECKS = "tests/unit/faunadb/node/leader/test_index_checks.py"
 REPAIR = f"{CHECKS}::test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write"
 CHANGES = "tests/unit/faunadb/node/query/test_schema_changes.py"
@@ -164,6 +167,27 @@ MUTATIONS = (
         old="return bool(reader.function_role) and",
         new="return False and",
         test=f"{LAWS}/test_page_jobs.py::test_cursor_of_a_function_never_shows_what_its_filter_now_excludes",
+    ),
+    Mutation(
+        name="commit of a narrower type ignores the documents that do not fit",
+        file="fql/schema_api/staging.py",
+        old="if failure := staged_failure(rt, coll):",
+        new='if failure := "":',
+        test=TYPE_CHANGES,
+    ),
+    Mutation(
+        name="check of a narrower type misses the writes beside it",
+        file="store/document_writer.py",
+        old="for index in staged.maintained_indexes:",
+        new="for index in [one for one in staged.maintained_indexes if not one.fits]:",
+        test=TYPE_CHANGES,
+    ),
+    Mutation(
+        name="check of a narrower type skips the stored documents",
+        file="store/catalog/type_checks.py",
+        old="IndexStatus.COMPLETE if is_complete else IndexStatus.BUILDING",
+        new="IndexStatus.COMPLETE",
+        test=TYPE_CHANGES,
     ),
     Mutation(
         name="watched fields decide about an add",

@@ -244,7 +244,7 @@ def _overlaps(one: Sequence[str | int], other: FieldPath) -> bool:
 def encode_steps(steps: Iterable[Step]) -> list[Value]:
     """Convert steps to a storable value. It has their class names, which must not change."""
     return [
-        [type(step).__name__, [_to_value(item) for item in _field_values(step)]] for step in steps
+        [type(step).__name__, [to_value(item) for item in _field_values(step)]] for step in steps
     ]
 
 
@@ -252,7 +252,8 @@ def _field_values(step: Step) -> tuple[Any, ...]:
     return tuple(getattr(step, name) for name in step.__struct_fields__)
 
 
-def _to_value(item: Any) -> Value:
+def to_value(item: Any) -> Value:
+    """Convert a field of a step, such as a `FieldType`, to a storable value."""
     if isinstance(item, tuple):
         return list(item)
     if isinstance(item, msgspec.Struct):

@@ -17,6 +17,7 @@ from typing import Any, Literal
 import msgspec
 
 from faunadb.model.collation import COLLATION_VERSION
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.migration_steps import StoredMigration
 from faunadb.model.values import Date, Fields, Long, Ref, Time, Uuid, Value
 from faunadb.model.words import analyzer_version
@@ -61,6 +62,10 @@ STAGED_COLLECTIONS = (
     SystemCollection.ROLE,
     SystemCollection.ACCESS_PROVIDER,
 )
+SYNC_BUILD_DOCUMENTS_MAX = 128  # A larger collection is indexed and checked in the background.
+# The names of the hidden indexes of a staged definition (`store/catalog/type_checks.py`).
+TYPE_CHECK = "$types"
+COMMIT_BLOCKER = "$upgrade"
 COUNTED_TERM_LENGTH_MAX = 1024  # Of a string or bytes. Every version of a total repeats its terms.
 OTHER_TERM: Value = []  # Replaces each term of a total that is not `is_counted_term`.
 # A signature admits a type of number only if it matches. An open object or a literal can too.
@@ -158,6 +163,7 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     # running check reads (`store/catalog/index_check.py`). Both are 0 if there is none.
     builder: int = 0
     checked_at_us: int = 0
+    fits: ObjectOf | None = None  # For `TYPE_CHECK`: a document of this type has no entry.
 
     @property
     def needs_check(self) -> bool:
@@ -262,6 +268,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def backing_indexes(self) -> tuple[IndexDefinition, ...]:
         """The indexes and the aggregates, which are built and removed in the same way."""
         return (*self.indexes, *self.aggregates)
+
+    @property
+    def type_check(self) -> IndexDefinition | None:
+        """The hidden index of a staged definition with narrower types, or None."""
+        return next((index for index in self.indexes if index.fits is not None), None)
 
     @cached_property
     def constraints(self) -> tuple[IndexDefinition, ...]:

@@ -4,7 +4,7 @@ A definition is a document in a system collection. The store adds internal field
 definitions, which `visible` hides from queries:
 
     $backing   [{id, shape, status, collation, analyzer, marks, since, reason, duplicates, builder,
-                 checked_at}]: one per shape
+                 checked_at, fits}]: one per shape
     $floor     the time in microseconds before which history is gone, despite `history_days`
     $steps     [{before, steps}]: the migrations for versions older than `before`
     $staged    the fields of the staged definition, with its own $backing and $steps
@@ -26,10 +26,13 @@ import msgspec
 from faunadb.cache import SizedCache
 from faunadb.model.collation import COLLATION_VERSION
 from faunadb.model.field_paths import parse_path
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.migration_steps import StoredMigration, decode_steps
 from faunadb.model.schema import (
+    COMMIT_BLOCKER,
     STAGED_FILES_ID,
     SYSTEM_INDEXED,
+    TYPE_CHECK,
     CheckDefinition,
     CollectionDefinition,
     ComputedField,
@@ -302,7 +305,9 @@ def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> Collectio
     """Parse a staged definition, keeping only the indexes that the active one does not have."""
     numbers = {item["id"] for item in active.values()}
     found = collection_definition(doc_id, data)
-    own = tuple(index for index in found.indexes if index.id not in numbers)
+    own = tuple(
+        index for index in found.indexes if index.id not in numbers and index.name != COMMIT_BLOCKER
+    )
     aggregates = tuple(one for one in found.aggregates if one.id not in numbers)
     return msgspec.structs.replace(found, indexes=own, aggregates=aggregates, declared=found)
 
@@ -317,6 +322,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
     complete = status is IndexStatus.COMPLETE
     since = backing.get("since")
     checked_at = backing.get("checked_at")
+    fits = backing.get("fits") if shape.name == TYPE_CHECK else None
     return IndexDefinition(
         id=backing["id"],
         name=shape.name,
@@ -335,6 +341,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         duplicates=backing.get("duplicates") if shape.unique else None,
         builder=backing.get("builder", 0),
         checked_at_us=checked_at.micros if isinstance(checked_at, Time) else 0,
+        fits=None if fits is None else msgspec.convert(fits, ObjectOf),
     )
 
 

@@ -52,6 +52,7 @@ from faunadb.fql.documents.writes import (
     ttl_failures,
     version_to_replace,
 )
+from faunadb.fql.migrations.narrowing import require_fit
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
 from faunadb.fql.runtime.budget import READ_STEPS, STEP_BYTES
@@ -67,6 +68,7 @@ from faunadb.fql.runtime.storable import apply_patch, to_stored
 from faunadb.fql.runtime.values import NAMED_COLLECTIONS, Doc
 from faunadb.fql.runtime.view import Document
 from faunadb.model.codec import HashResult
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import KEYS, STAGED_COLLECTIONS, SystemCollection
 from faunadb.model.values import TRANSACTION_TIME, Ref, Time
@@ -236,11 +238,19 @@ def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
         check_id_unused(rt, doc.coll, explicit, name)
 
 
-def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
-    """Return the steps that migrate a collection's documents to its new definition."""
+def migration_steps(
+    rt: Runtime, stored: Fields, old: Document, checked: ObjectOf | None = None
+) -> Sequence[Step]:
+    """Return the steps that migrate a collection's documents to its new definition.
+
+    Raises `invalid_schema` if they may not fit it. All are known to have the type `checked`.
+    """
     if old.coll != SystemCollection.COLLECTION or rt.schema_edit.is_importing:
         return ()  # An import only creates collections, whose documents need no migration.
-    return plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
+    migration = plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
+    if migration.fits != checked:
+        require_fit(rt, old.id, stored, migration)
+    return migration.steps
 
 
 def validate_definition(

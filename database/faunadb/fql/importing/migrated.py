@@ -52,7 +52,7 @@ def require_same_shape(
 def _converts(rt: Runtime, before: Definition, after: Definition) -> bool:
     """Return whether `after` has migrations that apply to `before` and change its documents."""
     try:
-        steps = plan_migration(rt, after, before, has_documents=True)
+        steps = plan_migration(rt, after, before, has_documents=True).steps
     except MigrationError:
         return False  # They have already been applied, or `after` is the older definition.
     except SharedFillValue:

@@ -48,11 +48,16 @@ class Suggestion(msgspec.Struct, frozen=True):
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """One migration error and the part of the definition that it concerns."""
+    """One migration error and the part of the definition that it concerns.
+
+    `narrows` is set if it is no error once all documents fit the new type of that top-level field.
+    It is "*" if they must have no undefined field.
+    """
 
     message: str
     at: Pointer = ()
     suggestions: tuple[Suggestion, ...] = ()
+    narrows: str | None = None
 
 
 class MigrationError(QueryError):
@@ -87,8 +92,7 @@ class SharedFillValue(QueryError):
             "invalid_schema",
             f"The default or backfill of `{name}` generates an ID or a UUID, but a migration "
             "computes one value for all existing documents. Add the field as optional and without "
-            "a default, fill it with `faunadb bulk update`, and then add the default. To make the "
-            f"filled field required, give its `split` a constant `backfill {name}`.",
+            "a default, fill it with `faunadb bulk update`, and then add the default.",
         )
 
 

@@ -154,6 +154,11 @@ class Lineage:
     operations: Sequence[Operation]
     wildcard: Wildcard
 
+    @cached_property
+    def named(self) -> frozenset[str]:
+        """The top-level names that occur in the statements."""
+        return frozenset(path[0] for one in self.operations for path in one.statement.paths)
+
     def initial_field(self, path: FieldPath) -> Field:
         """Return the field that was at `path` before the first statement."""
         found = self.document

@@ -1,16 +1,19 @@
 """Validation of a migration against the live schema of a collection that has documents.
 
 Every live field must have a destination that admits all its values. Every field that the statements
-presume to exist must be in the live schema, and the wildcards must correspond.
+presume to exist must be in the live schema, and the wildcards must correspond. A problem with a
+field that no statement names is only a narrowing, which the documents decide (`narrowing.py`).
 """
 
 from collections.abc import Iterator
-from itertools import count
 
-from faunadb.fql.migrations.declarations import Declaration, object_types
+from msgspec.structs import replace
+
+from faunadb.fql.migrations.additions import with_additions
+from faunadb.fql.migrations.declarations import Declaration
 from faunadb.fql.migrations.errors import Pointer, Problem, Suggestion, format_path
 from faunadb.fql.migrations.lineage import Field, Lineage, Wildcard
-from faunadb.model.field_types import NULL, FieldType, OneOf, admits, contains
+from faunadb.model.field_types import contains
 from faunadb.model.migration_steps import FieldPath
 
 _INCOMPATIBLE = Problem("Submitted schema is not compatible with the live schema")
@@ -26,13 +29,18 @@ def check_live_schema(
     """
     problems: list[Problem] = []
     new_name = _only_new_name(lineage, live) or "<new_name>"
-    for name, declaration in live.members.items():
-        problems += _check_live_field(name, declaration, lineage, new_name)
-    for name, field in lineage.document.initial_members.items():
-        if name not in live.members:
-            problems += _check_new_field(name, field, lineage.wildcard)
+    live, _ = with_additions(live, lineage.submitted, lineage.named)
+    for name in {**live.members, **lineage.document.initial_members}:
+        if name in live.members:
+            found = _check_live_field(name, live.members[name], lineage, new_name)
+        else:
+            found = _check_new_field(name, lineage.initial_field((name,)), lineage.wildcard)
+        is_narrowed = name in lineage.submitted.members and name not in lineage.named
+        problems += [replace(one, narrows=name) if is_narrowed else one for one in found]
     problems += _check_wildcard(lineage, live, explicit_wildcard)
-    return [problem for problem in problems if problem is not _INCOMPATIBLE] or problems[:1]
+    specific = [problem for problem in problems if problem is not _INCOMPATIBLE]
+    is_explained = any(problem.narrows is None for problem in specific)
+    return specific if is_explained else list(dict.fromkeys(problems))
 
 
 def _only_new_name(lineage: Lineage, live: Declaration) -> str | None:
@@ -72,79 +80,20 @@ def _check_live_field(
             ),
         )
     elif not contains(field.initial_type, live.type):
-        required = _requiring_steps(live, declaration, lineage)
-        added = list(_new_required_members((name,), live.type, field.initial_type))
         location = (name,) if name in lineage.submitted.members else _submitted_path(field)
+        keep = "Or define another field, and move each value that does not fit there as a whole"
+        hints = [Suggestion(keep, steps=(f"split {path} -> {path}, .<other_field>",))]
+        if name in lineage.named:
+            own = (
+                "A narrower type needs no step if all documents fit, but push it after these steps"
+            )
+            hints.insert(0, Suggestion(own))
         yield Problem(
             f"Field `{path}` of type `{declaration.type_text}` "
             f"does not match the live type `{live.type_text}`",
             ("types", *location) if location else (),
-            (required,) if required else _optional_members(added) or _split_steps(path),
+            tuple(hints),
         )
-
-
-def _new_required_members(path: FieldPath, live: FieldType, new: FieldType) -> Iterator[FieldPath]:
-    """Yield the required fields, at any depth of the object type `new`, that `live` cannot have."""
-    match object_types(live), object_types(new):
-        case [before], [after]:
-            for name, member in after.fields.items():
-                if name in before.fields:
-                    yield from _new_required_members((*path, name), before.fields[name], member)
-                elif before.rest is None and not admits(member, None):
-                    yield (*path, name)
-
-
-def _optional_members(paths: list[FieldPath]) -> tuple[Suggestion, ...]:
-    return tuple(
-        Suggestion(
-            f"Define `{format_path(path)}` as optional, and fill it with `faunadb bulk update`"
-        )
-        for path in paths
-    )
-
-
-def _split_steps(path: str) -> tuple[Suggestion, ...]:
-    hint = "Add a migration to split the invalid types into another field"
-    return (
-        Suggestion(hint, steps=(f"split {path} -> {path}, .tmp",)),
-        Suggestion(
-            "With that `split`, define `tmp: Any` to keep the values that do not fit. An object "
-            "moves there as a whole, and `drop .tmp` erases it"
-        ),
-    )
-
-
-def _requiring_steps(live: Declaration, new: Declaration, lineage: Lineage) -> Suggestion | None:
-    """Suggest the complete migration for fields that become required, or None if there are none.
-
-    The temporary field receives only nulls. A wildcard may already hold a value under its name,
-    which would be dropped too, so that name is an unlikely one.
-    """
-    stem = "tmp" if lineage.wildcard is Wildcard.ABSENT else "tmp_missing_values"
-    names = (f"{stem}{number or ''}" for number in count())
-    temporary = next(name for name in names if name not in lineage.document.members)
-    steps = []
-    for field in _newly_required(live, new):
-        path = format_path(field.path)
-        steps += [f"split {path} -> {path}, .{temporary}", f"drop .{temporary}"]
-        if field.default is None:
-            steps.append(f"backfill {path} = <expr>")
-    if not steps:
-        return None
-    listed = ", ".join(f"`{step}`" for step in steps)
-    hint = (
-        f"To make a field required, fill it in the documents that lack it with the steps {listed}"
-    )
-    return Suggestion(hint, steps=tuple(steps))
-
-
-def _newly_required(live: Declaration, new: Declaration) -> Iterator[Declaration]:
-    """Yield the fields at or inside `new` that admit every live value except null."""
-    if live.is_nullable and not new.is_nullable and contains(OneOf((new.type, NULL)), live.type):
-        yield new
-    for name, member in new.members.items():
-        if name in live.members:
-            yield from _newly_required(live.members[name], member)
 
 
 def _submitted_path(field: Field) -> FieldPath:
@@ -223,20 +172,16 @@ def _not_present(path: FieldPath, declaration: Declaration, outermost: Declarati
 
 def _check_wildcard(lineage: Lineage, live: Declaration, is_explicit: bool) -> Iterator[Problem]:
     if lineage.wildcard is Wildcard.ABSENT and live.has_wildcard:
-        yield _missing_wildcard(lineage.submitted, live)
-    elif lineage.wildcard is Wildcard.PRESENT and not live.has_wildcard:
-        if is_explicit or lineage.submitted.members:
-            hint = "Add the wildcard with an `add_wildcard` migration"
-            yield Problem(
-                "Wildcard was not present in the live schema",
-                ("fields", "*"),
-                (Suggestion(hint, steps=("add_wildcard",)),),
-            )
-        else:
-            yield Problem(
-                "All fields from the live schema are dropped, reintroducing the implicit wildcard "
-                "that requires an `add_wildcard` migration. Are you sure you meant to do this?"
-            )
+        # A step could displace an undefined value, and the result would still fit.
+        narrows = None if lineage.operations else "*"
+        yield replace(_missing_wildcard(lineage.submitted, live), narrows=narrows)
+    elif lineage.wildcard is Wildcard.PRESENT and not (
+        live.has_wildcard or is_explicit or lineage.submitted.members
+    ):
+        yield Problem(
+            "All fields from the live schema are dropped, reintroducing the implicit wildcard "
+            "that requires an `add_wildcard` migration. Are you sure you meant to do this?"
+        )
 
 
 def _missing_wildcard(submitted: Declaration, live: Declaration) -> Problem:

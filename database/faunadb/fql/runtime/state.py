@@ -22,6 +22,7 @@ from faunadb.fql.runtime.planning import Planner
 from faunadb.fql.runtime.values import Lambda, LambdaCode
 from faunadb.fql.runtime.view import View
 from faunadb.fql.wire.plans import BY_ROW, Access, Unprepared, index_name
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.schema import (
     CollectionDefinition,
     IndexDefinition,
@@ -98,6 +99,9 @@ class SchemaEdit:
     previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
     former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
     is_push: bool = False  # True in a request to the schema endpoints.
+    may_check_later: bool = False  # True if the definitions are only staged or validated.
+    # For each collection with narrower types, those types and whether all documents are checked.
+    type_checks: dict[int, tuple[ObjectOf, bool]] = field(default_factory=dict)
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
 
 

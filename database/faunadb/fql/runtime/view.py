@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, Self
 
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     Bound,
@@ -283,6 +284,17 @@ class Catalog(Protocol):
 
     def recount_duplicates(self, coll: CollectionDefinition) -> None:
         """Queue the searches for duplicates in the active and staged constraints of `coll`."""
+        ...
+
+    def add_type_check(self, coll: int, fits: ObjectOf, *, is_complete: bool) -> None:
+        """Track the documents of a staged collection that do not have the type `fits`.
+
+        `is_complete` means that there are none now. Otherwise a background build finds them.
+        """
+        ...
+
+    def suspects(self, coll: CollectionDefinition) -> Iterator[Document]:
+        """Yield the documents that may not fit the staged types, as far as they are checked."""
         ...
 
     def discard_staged(self) -> None:

@@ -15,14 +15,15 @@ import msgspec
 from faunadb.fql.catalog.protection import shortens_history, shortens_ttl
 from faunadb.fql.fsl.files import KINDS, Change
 from faunadb.fql.fsl.to_definition import Fields, path_text
+from faunadb.fql.migrations.planner import trace_migration
 from faunadb.fql.migrations.statements import parse_statements, unapplied
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
 from faunadb.fql.schema_api.field_readers import FieldReaders, indexes_of
+from faunadb.fql.schema_api.step_losses import describe_steps
 from faunadb.fql.schema_warnings.duplicates import Duplicates
-from faunadb.model.migration_steps import Move
 from faunadb.model.schema import STAGED_NAME, CollectionDefinition, SystemCollection
 
 
@@ -86,7 +87,7 @@ def _describe(
         return
     live = rt.schema.names[name]
     assert isinstance(live, CollectionDefinition)
-    yield from _describe_migrations(live, before, after)
+    yield from describe_steps(live, trace_migration(rt, after, before))
     yield from _describe_renames(live, before, after, readers)
     yield from _describe_takeovers(live, before, after, readers)
     if shortens_history(before, after):
@@ -134,32 +135,3 @@ def _describe_takeovers(
                 f"replace the undefined field `{path_text((name,))}` of collection `{live.name}`, "
                 f"which {' and '.join(labels)} may still read with other values"
             )
-
-
-def _describe_migrations(
-    live: CollectionDefinition, before: Fields, after: Fields
-) -> Iterator[str]:
-    """Describe the steps that drop values, or move them to where queries do not look.
-
-    A move that has run before can have come back with an older file.
-    """
-    name = live.name
-    moved = {step for one in live.migrations for step in one.steps if isinstance(step, Move)}
-    added: list[str] = []
-    for statement in unapplied(parse_statements(after), parse_statements(before)):
-        field = f"`{path_text(statement.paths[0])}`" if statement.paths else ""
-        if statement.kind == "add":
-            added.append(field)
-        elif statement.kind == "drop":
-            yield f"drop field {field} from collection `{name}`"
-        elif statement.kind == "move" and Move(*statement.paths) in moved:
-            target = path_text(statement.paths[1])
-            yield f"move field {field} of collection `{name}` to `{target}` once more"
-        elif statement.kind == "move_conflicts":
-            yield (
-                f"replace each value of {', '.join(added)} in collection `{name}` that does not "
-                f"have the declared type, and move it into {field}"
-            )
-            added = []
-        elif statement.kind == "move_wildcard":
-            yield f"move every undefined field of collection `{name}` into {field}"

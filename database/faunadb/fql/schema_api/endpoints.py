@@ -267,6 +267,7 @@ def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
     check_file_names(after)
     rt.charge(sum(map(len, after.values())) // 4)
     if request.action in ("diff", "validate"):
+        rt.schema_edit.may_check_later = True
         body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff, ())}
         if request.details:
             body["staged_schema"] = _compare_with_staged(rt, after)

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from faunadb.fql.fsl.index_text import aggregates_text, index_text
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.schema_api.staging import TYPE_CHECK_LABEL
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus
 
 
@@ -13,6 +14,7 @@ def list_indexes(rt: Runtime) -> list[dict[str, Any]]:
     """Return the indexes and unique constraints, including those of only the staged schema.
 
     The aggregates of an index are built separately, so they are listed as an item without a name.
+    So is the check of a staged collection's types.
     """
     return [
         {"collection": coll.name, "staged": is_staged, **_describe(rt, index)}
@@ -33,8 +35,9 @@ def _describe(rt: Runtime, index: IndexDefinition) -> dict[str, Any]:
     rt.charge(1 + len(index.paths))
     is_building = index.status is IndexStatus.BUILDING
     definition = index_text(index)
-    if index.is_aggregate:
-        definition = f"{aggregates_text(index.values)} of index {index.name}"
+    if index.is_aggregate or index.fits:
+        totals = f"{aggregates_text(index.values)} of index {index.name}"
+        definition = TYPE_CHECK_LABEL if index.fits else totals
         index = replace(index, name="", terms=(), values=(), queryable=False)
     return {
         "name": index.name,

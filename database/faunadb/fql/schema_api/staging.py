@@ -15,6 +15,9 @@ not show. A commit and its diff therefore use the definitions.
 """
 
 from collections.abc import Iterator, Sequence
+from functools import partial
+
+from msgspec.structs import replace
 
 from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
@@ -27,6 +30,7 @@ from faunadb.fql.fsl.files import (
     parse_files,
     patched_files,
 )
+from faunadb.fql.migrations.narrowing import staged_failure
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.state import Runtime
@@ -50,6 +54,7 @@ from faunadb.model.value_codec import encode_value
 from faunadb.model.values import Fields
 
 Rename = tuple[DefinitionKey, DefinitionKey]  # The old and the new key.
+TYPE_CHECK_LABEL = "the check of the new field types"
 _SOURCES = SystemCollection.SCHEMA_SOURCE
 
 
@@ -110,6 +115,11 @@ def background_builds(rt: Runtime) -> list[str]:
         for coll, index in added_constraints(rt)
         if rt.view.catalog.is_searching(index.id)
     ]
+    builds += [
+        f"{TYPE_CHECK_LABEL} of {rt.schema.collections[coll].name}"
+        for coll, (_, is_complete) in rt.schema_edit.type_checks.items()
+        if not is_complete
+    ]
     return list(dict.fromkeys(builds))
 
 
@@ -122,9 +132,12 @@ def staged_renames(rt: Runtime) -> list[Rename]:
 def stage(rt: Runtime, files: Files) -> None:
     """Validate the files as a push does, and make them the staged schema."""
     before = _all_definitions(rt)
+    rt.schema_edit.may_check_later = True
     with rt.view.catalog.staging():
         apply_files(rt, files)
         after = _all_definitions(rt)
+    for number, (fits, is_complete) in rt.schema_edit.type_checks.items():
+        rt.view.catalog.add_type_check(number, fits, is_complete=is_complete)
     _delete_staged_documents(rt)
     for (coll, doc_id), data in (before | after).items():
         new = after.get((coll, doc_id))
@@ -150,9 +163,11 @@ def staging_status(rt: Runtime) -> tuple[str, str]:
     lines = []
     statuses = set()
     for coll in rt.schema.collections.values():
-        waiting = [
-            index for index in _required_indexes(coll) if index.status is not IndexStatus.COMPLETE
-        ]
+        required = _required_indexes(coll)
+        if failure := staged_failure(rt, coll):  # It lasts only until the documents are corrected.
+            failed = partial(replace, status=IndexStatus.FAILED, failure=failure)
+            required = tuple([failed(index) if index.fits else index for index in required])
+        waiting = [index for index in required if index.status is not IndexStatus.COMPLETE]
         waiting += [
             index
             for index in coll.staged_constraints
@@ -181,6 +196,8 @@ def _required_indexes(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]
 
 
 def _index_label(index: IndexDefinition) -> str:
+    if index.fits:
+        return TYPE_CHECK_LABEL
     if index.is_aggregate:
         return f"aggregates of index {index.name}"
     if index.name:
@@ -240,9 +257,11 @@ def _migration_steps(rt: Runtime, old: Document | None, new: Document) -> Sequen
     if old is None or old.coll != SystemCollection.COLLECTION:
         return ()
     active = rt.schema.collections[old.id]
+    check = active.staged and active.staged.type_check  # The status has shown that it holds.
+    steps = system_collections.migration_steps(rt, new.data, old, check.fits if check else None)
     if active.staged is not None and len(active.staged.migrations) > len(active.migrations):
         return active.staged.migrations[-1].steps
-    return system_collections.migration_steps(rt, new.data, old)
+    return steps
 
 
 def _check_protection(old: Document, new: Document | None) -> None:

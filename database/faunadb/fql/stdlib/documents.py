@@ -197,7 +197,7 @@ def upsert_(
     return upsert(rt, this.id, key, data, changes)
 
 
-@method("Collection#", "byId", "(id: ID) => Ref<$doc>", effect=READ)
+@method("Collection#", "byId", "(id: ID) => Ref<$doc>")
 def by_id(rt: Runtime, this: Collection, doc_id: int) -> Doc:
     """Return a reference to the document with this ID, which may not exist.
 

@@ -18,6 +18,7 @@ from faunadb.errors import QueryError
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     INDEX_MIN,
+    SYNC_BUILD_DOCUMENTS_MAX,
     USER_COLLECTION_MAX,
     USER_COLLECTION_MIN,
     CollectionDefinition,
@@ -53,7 +54,6 @@ from faunadb.store.schema import (
 from faunadb.store.writes.buffer import Buffer, TransactionTooLarge
 from faunadb.store.writes.increments import count_document
 
-SYNC_BUILD_DOCUMENTS_MAX = 128
 # For all migrations of a collection. Every member decodes them on its event loop at once.
 MIGRATION_VALUES_MAX = 50_000
 

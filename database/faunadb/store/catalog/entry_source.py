@@ -8,10 +8,16 @@ from itertools import repeat
 
 import msgspec
 
+from faunadb.model.field_types import admits
 from faunadb.model.schema import Document, IndexDefinition
 from faunadb.model.value_codec import encode_value
 from faunadb.model.values import Value
-from faunadb.store.field_decoder import ID_OFFSET, FieldDecoder, uncompressed_sizes
+from faunadb.store.field_decoder import (
+    ID_OFFSET,
+    SELECTED_FIELDS_MAX,
+    FieldDecoder,
+    uncompressed_sizes,
+)
 from faunadb.store.indexes.entries import Entry, IndexContext, compute_entries, entries_for
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import TaggedBlock, newest_blocks, prefix_of, tag_of
@@ -47,6 +53,8 @@ class EntrySource:
         self._blocks = newest_blocks(reader, start, end, context.now_us)
         self.counter = _BytesRead()
         names = index.field_names or ()
+        if index.fits and index.fits.rest and len(index.fits.fields) <= SELECTED_FIELDS_MAX:
+            names = tuple(index.fits.fields)
         decodable = {name for name in names if name.isidentifier()}
         needs_document = index.has_marks or index.id in context.coll.computed_index_ids
         # The fields that determine the entries. It is empty if that takes the whole document.
@@ -76,7 +84,10 @@ class EntrySource:
         self, row: mvcc.Pair, fields: Sequence[Value] | None
     ) -> Iterable[tuple[bytes, Entry]]:
         """Return the entries by prefix for a result of `rows` that is live."""
-        if not self._names:
+        fits = self._index.fits
+        if fits and fields and all(map(admits, fits.fields.values(), fields)):
+            return ()
+        if fits or not self._names:
             return compute_entries(self._context, self._index, self.document(row)).items()
         key, raw = row
         fields = fields or self._decoder.row(row)

@@ -16,6 +16,7 @@ from typing import Protocol, Self
 
 from faunadb.errors import QueryError
 from faunadb.model.audit import Change
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     BUILDER_VERSION,
@@ -42,6 +43,7 @@ from faunadb.store.catalog.index_backfill import StepLimits, backfill_step
 from faunadb.store.catalog.index_builds import CHECK, BuildStep, build_position, end_build
 from faunadb.store.catalog.index_check import check_step
 from faunadb.store.catalog.staging import discard_staged, staged_version
+from faunadb.store.catalog.type_checks import add_type_check, suspects
 from faunadb.store.indexes.entries import Compute, Entry, IndexContext
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.meter import meter_of
@@ -215,6 +217,14 @@ class CatalogWriter[ViewT: DocumentView]:
             if index.status is IndexStatus.COMPLETE:  # Any other is searched by its build.
                 queue_search(self._buffer, index)
         self._buffer.schema_changed = True  # Clients read the status again for a new version.
+
+    def add_type_check(self, coll: int, fits: ObjectOf, *, is_complete: bool) -> None:
+        """Track the documents of a staged collection that do not have the type `fits`."""
+        add_type_check(self._buffer, coll, fits, is_complete=is_complete)
+
+    def suspects(self, coll: CollectionDefinition) -> Iterator[Document]:
+        """Yield the documents that may not fit the staged types, as far as they are checked."""
+        return suspects(self._buffer, coll)
 
     def discard_staged(self) -> None:
         """Remove the staged definitions of all collections."""

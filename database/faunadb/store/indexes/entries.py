@@ -26,6 +26,7 @@ from math import prod
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.model.field_types import admits
 from faunadb.model.schema import (
     INDEX_MIN,
     CollectionDefinition,
@@ -145,6 +146,8 @@ def compute_entries(
     too large, and `Unindexable`.
     """
     if index.is_outdated:
+        return {}
+    if index.fits is not None and admits(index.fits, document.data, context.meter.check_time):
         return {}
     if (names := index.field_names) is None or index.id in context.coll.computed_index_ids:
         row = indexed_row(context, index, document)

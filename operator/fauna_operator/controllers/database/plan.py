@@ -412,7 +412,7 @@ def _schema(database: Database, contents: Contents, consent: Consent | None) -> 
         warnings = "".join(f"warning: {text}\n" for text in diff.warnings)
         yield CommitSchema(diff.version, diff.summary + warnings)
     elif diff.staging == "pending":
-        message = "the new schema is staged and becomes active when its indexes are built"
+        message = "the new schema is staged and becomes active after its builds and checks"
         yield Blocked(Reason.BUILDING_INDEXES, f"{message}:\n{diff.staging_summary}")
     else:
         message = "the new schema is staged and cannot be committed; correct the cause"

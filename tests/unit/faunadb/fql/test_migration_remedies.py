@@ -41,18 +41,19 @@ def test_step_inside_an_optional_object_names_the_cause(
 
 def test_new_required_field_in_an_object_is_filled_without_a_split(store: EngineStore) -> None:
     message = refusal_of(store, schema("n: Int; o: { x: Int, y: Int }?"))
-    assert "Define `.o.y` as optional" in message
-    assert "split" not in message
+    assert "faunadb bulk update" in message
+    assert ".tmp" not in message
 
     push(store, schema("n: Int; o: { x: Int, y: Int? }?"))
     store.data("C.where(.o != null).forEach(.update({ o: { x: 1, y: 4 } }))")
+    push(store, schema("n: Int; o: { x: Int, y: Int }?"))
 
     assert [{"n": 1, "o": {"x": 1, "y": 4}}, {"n": 2}] == store.data(VALUES)
 
 
 def test_suggested_split_keeps_the_values(store: EngineStore) -> None:
     fields = "n: Int; o: { x: String }?"
-    assert "define `tmp: Any`" in refusal_of(store, schema(fields))
+    assert "split .o -> .o, .<other_field>" in refusal_of(store, schema(fields))
 
     push(store, schema(f"{fields}; tmp: Any", "split .o -> .o, .tmp"))
 
@@ -69,6 +70,7 @@ def test_move_to_an_undefined_field_names_the_target(store: EngineStore) -> None
     ("field", "steps"),
     [
         ("key: String = UUID.random()", "add .key"),
+        ("key: String = UUID.random()", ""),
         ("key: String? = newId().toString()", "add .key"),
         ("key: { a: String }", "add .key; backfill .key = { a: UUID.random() }"),
     ],
@@ -83,11 +85,10 @@ def test_generated_value_for_all_documents_is_refused(
 
 def test_generated_default_is_added_after_the_documents_are_filled(store: EngineStore) -> None:
     fields = "n: Int; o: { x: Int }?; key: String"
-    push(store, schema(f"{fields}?", "add .key"))
+    push(store, schema(f"{fields}?"))
     store.data("C.all().forEach(.update({ key: UUID.random() }))")
 
-    steps = "add .key; split .key -> .key, .tmp; drop .tmp; backfill .key = ''"
-    push(store, schema(f"{fields} = UUID.random()", steps))
+    push(store, schema(f"{fields} = UUID.random()"))
 
     assert 2 == store.data("C.all().map(.key).distinct().count()")
 

@@ -1,6 +1,10 @@
-"""Any list of migration statements is either rejected as invalid, or leaves valid documents."""
+"""Any list of migration statements is either rejected as invalid, or leaves valid documents.
+
+No value disappears without a confirmation that names its field.
+"""
 
 import json
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -28,6 +32,7 @@ TYPES = {
 }
 NAMES = ["a", "b", "c"]
 PATHS = [*NAMES * 4, "a.x", "a.y", "b.x", "c.x.y", "['a']", "tmp"]
+FIELDS = "C.all().map(.data).toArray()"
 INDEXES = {f"by_{name}": {"terms": [{"field": name}]} for name in NAMES}
 
 
@@ -76,6 +81,19 @@ def migrate(rng: Random, store: RealStore, changed: dict[str, Any]) -> str:
     return ""
 
 
+def confirmations(store: RealStore, changed: dict[str, Any]) -> str:
+    text = print_definition(SystemCollection.COLLECTION, changed)
+    with suppress(QueryError):
+        return " ".join(store.schema("diff", text, details=True).body["confirm"])
+    return ""
+
+
+def leaves(value: Any) -> list[str]:
+    if isinstance(value, dict):
+        return [leaf for item in value.values() for leaf in leaves(item)]
+    return [] if value is None else [repr(value)]
+
+
 @settings(max_examples=examples(40), phases=[Phase.generate])  # A seed cannot be shrunk.
 @given(st.randoms(use_true_random=True))
 def test_migration_is_rejected_or_leaves_valid_documents_and_indexes(rng: Random) -> None:
@@ -89,12 +107,14 @@ def test_migration_is_rejected_or_leaves_valid_documents_and_indexes(rng: Random
         for _ in range(4)
     ]
     store.data("; ".join(f"C.create({{ {document} }}).id" for document in documents))
+    stored = store.data(FIELDS)
     for _ in range(12):
         after = dict(fields)
         migrations = [one for _ in range(rng.randint(1, 3)) for one in statements(rng, after)]
         changed = definition(
             after, wildcard=wildcard != (rng.random() < 0.2), migrations=migrations
         )
+        confirmed = confirmations(store, changed)
         if not (code := migrate(rng, store, changed)):
             break
         assert "invalid_schema" == code, changed
@@ -102,6 +122,10 @@ def test_migration_is_rejected_or_leaves_valid_documents_and_indexes(rng: Random
         f"d.{name} == null || C.by_{name}(d.{name}).toArray().includes(d)" for name in NAMES
     )
     context = fields, wildcard, documents, changed
+    for old, new in zip(stored, store.data(FIELDS), strict=True):
+        for name in (name for name in old if not set(leaves(old[name])) <= set(leaves(new))):
+            is_undefined = name not in fields and "every undefined field" in confirmed
+            assert f"`.{name}" in confirmed or is_undefined, (name, confirmed, context)
     assert store.data(f"C.all().every(d => [{lookups}].every(found => found))"), context
     try:
         store.data("C.all().forEach(d => d.update({}))")  # A write checks the types of all fields.

@@ -24,6 +24,7 @@ from faunadb.fql.runtime.budget import STEPS_IN_WORKER
 from faunadb.fql.runtime.context import Context
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.state import Runtime
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.limits import NAME_CHARACTERS_MAX
 from faunadb.model.loads import FORGED_REMEDY
 from faunadb.model.schema import (
@@ -33,6 +34,7 @@ from faunadb.model.schema import (
     STAGED_FILES_ID,
     STAGED_ID_BITS,
     STAGED_NAME,
+    TYPE_CHECK,
     USER_COLLECTION_MAX,
     USER_COLLECTION_MIN,
     Document,
@@ -46,6 +48,7 @@ from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.store.catalog.backing import REASON_CHARACTERS_MAX
 from faunadb.store.catalog.databases import NUMBER_MAX
 from faunadb.store.catalog.definitions import MIGRATION_VALUES_MAX
+from faunadb.store.catalog.type_checks import HIDDEN_INDEXES
 from faunadb.store.catalog.writer import METADATA_BYTES_MAX, check_metadata_size
 from faunadb.store.indexes.reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
@@ -94,6 +97,7 @@ class _Backing(msgspec.Struct, forbid_unknown_fields=True):
     duplicates: int = 0
     builder: int = 0
     checked_at: Time | None = None
+    fits: ObjectOf | None = None
 
 
 class _Migration(msgspec.Struct, forbid_unknown_fields=True):
@@ -189,7 +193,10 @@ class DefinitionChecker:
             if {STAGED, FLOOR} & fields[STAGED].keys():
                 raise Malformed("its staged definition has a field that only an active one has")
         for definition in definitions:
-            self._check_definition(SystemCollection.COLLECTION, doc_id, visible(definition))
+            declared = visible(definition)
+            if definition is not fields and TYPE_CHECK in declared.get("indexes", ()):
+                declared = {**declared, "indexes": _without_type_check(declared["indexes"])}
+            self._check_definition(SystemCollection.COLLECTION, doc_id, declared)
             _check_internal_fields(definition, ts)
         collection_definition(doc_id, fields)
 
@@ -210,6 +217,11 @@ class DefinitionChecker:
         unchanged = Document(coll, doc_id, None, fields)
         validate_definition(rt, coll, fields, unchanged, "restore", "the definition")
         check_metadata_size(coll, fields.get("data"), _STORED_METADATA_BYTES_MAX)
+
+
+def _without_type_check(indexes: Fields) -> Fields:
+    """Remove the hidden indexes, unless they differ from what the store writes."""
+    return {name: index for name, index in indexes.items() if index != HIDDEN_INDEXES.get(name)}
 
 
 def check_schema(reader: Reader, number: int) -> None:

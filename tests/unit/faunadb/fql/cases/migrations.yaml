@@ -22,7 +22,7 @@ cases:
   - {query: "F.definition.update({ fields: { n: { signature: \"{ x: Long, z: String? }\" } } }).name", is: F}
   - {query: "F.definition.update({ fields: { b: { signature: \"Int?\", default: \"3\" } } }).name", is: F}
   - {query: "F.definition.update({ computed_fields: { c: { body: \"d => d.a\" } }, history_days: 3 }).name", is: F}
-  - {queries: ["L.all().forEach(.delete())", "L.definition.update({ fields: { a: { signature: \"Int\" } } })"], fails: invalid_schema}
+  - {queries: ["L.all().forEach(.delete())", "L.definition.update({ fields: { a: { signature: \"Int\" } } }).name"], is: L}
   - {queries: ["Collection.create({ name: \"E\" })", "E.definition.update({ fields: { a: { signature: \"Int\" } } }).name"], is: E}
   # add and backfill
   - queries:
@@ -46,8 +46,9 @@ cases:
       - "F.definition.update({ fields: { m: { signature: \"{ p: { q: Int = 9 } }\" } }, migrations: [{ add: { field: \".m.p.q\" } }] })"
       - "F(1)!.m"
     is: {p: {q: 9}}
-  - {query: "F.definition.update({ fields: { c: { signature: \"Int\" } } })", fails: invalid_schema, message: "Invalid database schema update.\n    error: Field `.c` is not present in the live schema\n    at <no source>\n    hint: Provide an `add` migration for this field\n    at <no source>\n    hint: Add a default value to this field\n    at *field:F:c*:1:4\n      |\n    1 | Int = <expr>\n      |    +++++++++\n      |\n    hint: Make the field nullable\n    at *field:F:c*:1:4\n      |\n    1 | Int?\n      |    +\n      |"}
-  - {query: "F.definition.update({ fields: { c: { signature: \"Int?\" } } })", fails: invalid_schema, message_lines: ["Field `.c` is not present in the live schema", "hint: Provide an `add` migration for this field"]}
+  - {query: "F.definition.update({ fields: { c: { signature: \"Int\" } } })", fails: invalid_schema, message: "Invalid database schema update.\n    error: Field `.c` is not present in the live schema. Some documents do not fit, such as those with the IDs 1 (`.c`), 2 (`.c`). Correct them first, for example with `faunadb bulk update`\n    at <no source>\n    hint: Provide an `add` migration for this field\n    at <no source>\n    hint: Add a default value to this field\n    at *field:F:c*:1:4\n      |\n    1 | Int = <expr>\n      |    +++++++++\n      |\n    hint: Make the field nullable\n    at *field:F:c*:1:4\n      |\n    1 | Int?\n      |    +\n      |"}
+  - {query: "F.definition.update({ fields: { c: { signature: \"Int?\" } } }).name", is: F}
+  - {query: "W.definition.update({ fields: { b: { signature: \"Int?\" } } })", fails: invalid_schema, message_lines: ["Field `.b` is not present in the live schema", "hint: Provide an `add` migration for this field"]}
   - {query: "F.definition.update({ fields: { m: { signature: \"{ p: Int, q: Int }\" } }, migrations: [{ add: { field: \".m.p\" } }, { backfill: { field: \".m.p\", value: \"1\" } }] })", fails: invalid_schema, message_lines: ["Field `.m.q` is not present in the live schema"]}
   - {query: "F.definition.update({ fields: { c: { signature: \"Int\" } }, migrations: [{ add: { field: \".c\" } }] })", fails: invalid_schema, message_lines: ["Cannot declare non-nullable field `.c`: it has no default and no backfill value", "hint: Add a `backfill` migration"]}
   - {query: "F.definition.update({ fields: { c: { signature: \"Int\" } }, migrations: [{ backfill: { field: \".c\", value: \"1\" } }] })", fails: invalid_schema, message_lines: ["Field `.c` is backfilled without being declared by an `add` or `split` migration"]}
@@ -108,7 +109,7 @@ cases:
       - "F.definition.update({ fields: { a: null, i: { signature: \"Int?\" }, s: { signature: \"String\" } }, migrations: [{ split: { field: \".a\", to: [\".i\", \".s\"] } }, { backfill: { field: \".s\", value: \"'none'\" } }] })"
       - "F.all().map(d => [d.a, d.i, d.s]).toArray()"
     is: [[null, 1, none], [null, null, x]]
-  - {query: "F.definition.update({ fields: { a: { signature: \"Int\" } } })", fails: invalid_schema, message_lines: ["Field `.a` of type `Int` does not match the live type `Int | String`", "hint: Add a migration to split the invalid types into another field"]}
+  - {query: "F.definition.update({ fields: { a: { signature: \"Int\" } } })", fails: invalid_schema, message_lines: ["Field `.a` of type `Int` does not match the live type `Int | String`", "the IDs 2 (`.a`)"]}
   - {query: "F.definition.update({ fields: { a: { signature: \"Int\" }, s: { signature: \"String?\" } }, migrations: [{ split: { field: \".a\", to: [\".a\", \".s\"] } }] })", fails: invalid_schema, message_lines: ["Cannot declare non-nullable field `.a`: it has no default and no backfill value"]}
   - {query: "F.definition.update({ fields: { a: { signature: \"Int?\" }, s: { signature: \"Boolean?\" } }, migrations: [{ split: { field: \".a\", to: [\".a\", \".s\"] } }] })", fails: invalid_schema, message_lines: ["Field `.a` of type `Int | Null | Boolean | Null | Null` does not match the live type `Int | String`"]}
   - {query: "F.definition.update({ fields: { s: { signature: \"String?\" }, t: { signature: \"Int?\" } }, migrations: [{ split: { field: \".a\", to: [\".s\", \".t\"] } }] })", fails: invalid_schema, message_lines: ["Cannot split field: field is still present in submitted schema"]}
@@ -140,7 +141,7 @@ cases:
       - "W.definition.update({ fields: { a: null, b: { signature: \"Int\" } }, migrations: [{ move: { field: \".a\", to: \".b\" } }] })"
       - "[W(1)!.b, W(1)!._b, W(1)!.__b]"
     is: [1, 1, loose]
-  - {query: "F.definition.update({ wildcard: \"Any\" })", fails: invalid_schema, message_lines: ["Wildcard was not present in the live schema", "hint: Add the wildcard with an `add_wildcard` migration"]}
+  - {query: "F.definition.update({ wildcard: \"Any\" }).wildcard", is: Any}
   - queries:
       - "F.definition.update({ wildcard: \"Any\", migrations: [{ add_wildcard: {} }] })"
       - "F(1)!.update({ anything: 1 }).anything"
