@@ -11,6 +11,7 @@ REPAIR = f"{CHECKS}::test_wrong_entries_and_totals_are_repaired_while_clients_re
 CHANGES = "tests/unit/faunadb/node/query/test_schema_changes.py"
 SETS = "fql/executor/sets.py"
 PAGE_TIME = "fql/runtime/page_time.py"
+KINDS_LAW = "test_read_is_refused_exactly_if_a_declared_field_meets_another_kind"
 CHECK = "store/catalog/index_check.py"
 
 MUTATIONS = (
@@ -199,6 +200,20 @@ MUTATIONS = (
         old="    if data or replace or doc.coll != SystemCollection.COLLECTION:",
         new="    if replace or doc.coll != SystemCollection.COLLECTION:",
         test=f"{LAWS}/test_rules.py::test_acknowledged_change_of_a_definition_is_in_force",
+    ),
+    Mutation(
+        name="read compares a declared field with another kind of type",
+        file="fql/typecheck/proven_mistakes.py",
+        old="check(types.without_fields()).other_kinds",
+        new="check(types).other_kinds",
+        test=f"{LAWS}/test_compared_kinds.py::{KINDS_LAW}",
+    ),
+    Mutation(
+        name="test of an argument for null excuses a comparison of another kind",
+        file="fql/typecheck/expressions.py",
+        old="    if inference.uses.is_present.get(id(condition)) and",
+        new="    if False and",
+        test=f"{LAWS}/test_compared_kinds.py::{KINDS_LAW}",
     ),
     Mutation(
         name="unique constraint becomes active before its build",

@@ -84,6 +84,8 @@ class LiveCluster:
     Worker jobs are evaluated at once, unless `holds_jobs` is set. `recovers` is sent as `recover`.
     """
 
+    is_typechecked = False
+
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.holds_jobs = cluster, False
         self.recovers = False
@@ -133,7 +135,7 @@ class LiveCluster:
         self, handle: Callable[..., Any], host: Host, body: object, secret: str, last_txn_ts: int
     ) -> Client:
         headers = {"authorization": f"Bearer {secret}", "x-last-txn-ts": str(last_txn_ts)}
-        client, headers["x-typecheck"] = Client(host), "false"
+        client, headers["x-typecheck"] = Client(host), str(self.is_typechecked).lower()
         request = FakeRequest(
             headers=headers, body=json.dumps(body).encode(), on_response=client.respond
         )

@@ -1,6 +1,7 @@
 """The language-independent description of the code to generate for a schema and its queries."""
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import NamedTuple
 
 from faunadb.fql.catalog.null_comparisons import holders_of
@@ -15,6 +16,7 @@ from faunadb.fql.syntax.nodes import Type as TypeNode
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.locations import render_findings
+from faunadb.fql.typecheck.proven_mistakes import miscompared_fields
 from faunadb.fql.typecheck.reporter import Reporter
 from faunadb.fql.typecheck.schema_changes import declared_schema, definition_errors
 from faunadb.fql.typecheck.schema_types import SchemaTypes
@@ -131,6 +133,8 @@ def _checked_queries(
             ]
             reporter = _type_check(types, item)
             errors += dict.fromkeys(error.diagnostic for error in reporter.errors)
+            miscompared = miscompared_fields(types, reporter, partial(_type_check, query=item))
+            errors += [one for one in reporter.final_warnings() if one in miscompared]
             warnings += [
                 render_diagnostic(one, SourceText(text, name), "warning")
                 for one in reporter.final_warnings()

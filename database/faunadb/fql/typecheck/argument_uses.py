@@ -5,13 +5,16 @@ that the query compares with a literal of its present type can have another type
 as in `p == "" || t.priority == p`.
 """
 
-from collections.abc import Hashable, Sequence
+from collections import Counter
+from collections.abc import Collection, Hashable, Sequence
 from typing import Any, NamedTuple, TypeGuard
 
 from msgspec.structs import replace
 
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
+from faunadb.fql.typecheck.arguments import ArgumentTypes
 from faunadb.fql.typecheck.compatibility import error_text
 from faunadb.fql.typecheck.reporter import Reporter
 from faunadb.fql.typecheck.static_types import (
@@ -54,11 +57,14 @@ class ArgumentUses:
         self._work = work
         self.has_arguments = False
         self.decided_tests = 0  # The tests so far whose result follows from a type.
+        self.is_present: dict[int, bool] = {}  # By `id()` of a test for null: it never finds null.
         self.spelled: set[str] = set()  # The keys of object literals, and the members that exist.
         self._absent: dict[Span, _AbsentKey] = {}
         self.tested: set[Hashable] = set()  # Paths, each with a type for which it is tested.
         self._tests: set[Span] = set()  # The comparisons with a literal.
-        self._compared: dict[Span, list[Hashable]] = {}  # The operands of all comparisons.
+        self._compared: dict[
+            Span, list[tuple[Hashable, Type]]
+        ] = {}  # The operands of all comparisons.
 
     # ------------------------------------------------------------ absent keys
 
@@ -115,6 +121,29 @@ class ArgumentUses:
             return replace(warning, hints=(Hint(_SEVERAL_TYPES, span),))
         return warning
 
+    def only_uses(self, spans: Collection[Span], tree: Any, arguments: ArgumentTypes) -> set[Span]:
+        """Return the comparisons among `spans` of an argument that the query uses nowhere else.
+
+        If all of them are mistaken, the type of the argument is meant for no other branch.
+        """
+        names = dict(arguments.variables)
+        uses = Counter[Hashable]()
+        for node in walk_nodes(tree):
+            match node:
+                case nodes.Variable(name) if name in names:
+                    uses[name] += 1
+                case nodes.Chain(nodes.Variable(name), (nodes.Field(key), *_)) if name in names:
+                    uses[name, key] += 1
+                case nodes.Placeholder(index=index):
+                    uses[_key((node, arguments.placeholders[index]))] += 1
+        operands = [
+            (span, key if key[0] is nodes.Placeholder else key[0])
+            for span in spans
+            for key in self._compared.get(span, ())
+        ]
+        compared = Counter(path for _, path in operands)
+        return {span for span, path in operands if uses[path] == compared[path]}
+
 
 def after_filter(element: Type, *, is_decided: bool) -> Type:
     """Return the type of the elements that pass a filter, of which this request may have none.
@@ -157,7 +186,7 @@ def _keys(type_: Type) -> Sequence[str]:
     return [key for one in members(type_) if isinstance(one, Record) for key, _ in one.fields]
 
 
-def _key(operand: Operand) -> Hashable:
+def _key(operand: Operand) -> tuple[Hashable, Type]:
     return _path(operand[0]), widen(operand[1])
 
 

@@ -33,6 +33,7 @@ from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
 from faunadb.fql.typecheck.static_types import (
     ANY,
     BOOLEAN,
+    EMPTY_ARRAY,
     ID,
     NEVER,
     NULL,
@@ -44,6 +45,7 @@ from faunadb.fql.typecheck.static_types import (
     Module,
     Overloads,
     Record,
+    Tuple,
     Type,
     Unknown,
     container,
@@ -316,7 +318,7 @@ class CollectionCalls:
         elif callee.index is not None:
             self.check_lookup(coll, callee.index, arguments)
         elif name == "all" and arguments:
-            self.check_range(arguments[0], ANY)
+            self.check_range(arguments[0], ())
         elif name == "upsert":
             self.check_upsert(coll, *arguments)
         elif name in WRITES:
@@ -407,8 +409,7 @@ class CollectionCalls:
     ) -> None:
         """Check the terms and the optional range of an index lookup, or the arguments of a search.
 
-        A term can always be null. A bound of another type is only a warning, because all values
-        have one order.
+        A term can always be null. Terms and bounds are otherwise checked like comparisons.
         """
         paths = index.terms
         others = list[Type]([_RANGE])
@@ -419,25 +420,52 @@ class CollectionCalls:
             others = [STRING, _SEARCH_OPTIONS]
         for path, (node, given) in zip(paths, arguments, strict=False):
             term = self._indexed_type(coll, path)
-            self._reporter.expect(node, given, term, Use.LOOKED_UP)
-            if given == ANY and is_identity_id(node):
-                self._mistakes.check_comparison(term, ID, node.span)
+            errors = len(self._reporter.errors)
+            self._reporter.expect(node, given, widen_deeply(term), Use.LOOKED_UP)
+            # In conditional code, an error that only an argument causes is dropped.
+            may_be_dropped = self._uses.has_arguments and self._reporter.conditions
+            if len(self._reporter.errors) == errors or may_be_dropped:
+                is_id = given == ANY and is_identity_id(node)
+                self._compare(term, (node, ID if is_id else given))
         for (node, given), expected in zip(arguments[len(paths) :], others, strict=False):
             self._reporter.expect(node, given, expected, Use.STORED if index.text else Use.PASSED)
             if expected is _RANGE:
-                first = self._indexed_type(coll, index.values[0].path) if index.values else ANY
-                self.check_range((node, given), first)
+                values = [self._bound_type(coll, value.path) for value in index.values]
+                self.check_range((node, given), values)
 
-    def check_range(self, argument: Argument, first: Type) -> None:
-        """Warn about the keys and bounds of a range. `first` is the type of the first value."""
+    def check_range(self, argument: Argument, values: Sequence[Type]) -> None:
+        """Check the keys and bounds of a range. `values` are the types of the index's values."""
         node, given = argument
         self._mistakes.check_keys(node, _RANGE, is_proven=True)
         bounds = _only_record(given)
-        for name, bound in () if bounds is None else bounds.fields:
-            if name in ("from", "to") and element_of(without_null(bound)) is None:
-                part = part_node(node, name) or node
-                self._uses.note_comparison((None, first), (part, bound), part.span)
-                self._mistakes.check_comparison(widen_deeply(first), bound, part.span)
+        for name, bound in bounds.fields if bounds and values else ():
+            if name in ("from", "to"):
+                self._check_bound(part_node(node, name) or node, without_null(bound), values)
+
+    def _check_bound(self, node: Any, bound: Type, values: Sequence[Type]) -> None:
+        """Check a bound. An array holds several values, or the prefix of the index's only one."""
+        element = element_of(bound)
+        if element is None:
+            self._compare(values[0], (node, bound))
+        elif len(values) == 1 and bound != EMPTY_ARRAY:
+            self._compare(values[0], (node, container("Array", element)))
+        elif isinstance(bound, Tuple):
+            for position, (value, part) in enumerate(zip(values, bound.elements, strict=False)):
+                self._compare(value, (part_node(node, position) or node, part))
+        else:  # The type of an array in an argument does not tell the positions of its elements.
+            self._compare(values[0], (node, element))
+            for one in members(element):
+                self._compare(union(values), (node, one))
+
+    def _compare(self, indexed: Type, argument: Argument) -> None:
+        node, given = argument
+        self._uses.note_comparison((None, indexed), argument, node.span)
+        self._mistakes.check_comparison(indexed, given, node.span)
+
+    def _bound_type(self, coll: CollectionDefinition, path: Path) -> Type:
+        if path.parts == ("id",):
+            return union((ID, Document(coll.name)))
+        return widen_deeply(self._indexed_type(coll, path))
 
     def _indexed_type(self, coll: CollectionDefinition, path: Path) -> Type:
         """Return the type of the values that an index holds for `path`."""

@@ -22,7 +22,7 @@ from faunadb.fql.syntax.parser import parse_query
 from faunadb.fql.typecheck.argument_uses import ArgumentUses
 from faunadb.fql.typecheck.arguments import ArgumentTypes
 from faunadb.fql.typecheck.expressions import Inference
-from faunadb.fql.typecheck.proven_mistakes import as_error, calls_write
+from faunadb.fql.typecheck.proven_mistakes import as_error, calls_write, miscompared_fields
 from faunadb.fql.typecheck.reporter import Reporter, not_called
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.static_types import ANY, Function, Type, type_text
@@ -76,14 +76,21 @@ def type_query(
         found = general_type if has_conditional_error else found
         spans = {warning.span for warning in general.final_warnings()}
         judged = [one if one.span in spans else uses.for_this_request(one) for one in warnings]
-        kept = {one.span for one in judged if one is not None} - (reporter.skippable - spans)
-        mistakes = [one for one in mistakes if one.span in kept]
+        skippable = reporter.skippable - spans
+        skippable -= uses.only_uses(skippable, tree, arguments)
+        kept = {one.span for one in judged if one is not None} - skippable
+        proven = (new for old, new in zip(warnings, judged, strict=True) if old in reporter.proven)
+        mistakes = [one for one in proven if one is not None and one.span in kept]
         warnings = [one for one in judged if one is not None]
     if errors:
         raise InvalidQuery(*dict.fromkeys(error.diagnostic for error in errors))
-    mistakes = [as_error(one) for one in mistakes]
-    if mistakes and calls_write(types, tree):
-        raise InvalidQuery(*mistakes)
+    refused = mistakes = [as_error(one) for one in mistakes]
+    if mistakes and not calls_write(types, tree):
+        miscompared = miscompared_fields(types, reporter, lambda t: _infer(tree, arguments, t)[1])
+        spans = {one.span for one in miscompared}
+        refused = [one for one in mistakes if one.span in spans]
+    if refused:
+        raise InvalidQuery(*refused)
     if isinstance(found, Function):
         warnings.append(not_called(tree.statements[-1].span))
     return TypeCheckResult(type_text(found), tuple(dict.fromkeys(warnings)), tuple(mistakes))

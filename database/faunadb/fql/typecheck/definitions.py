@@ -19,7 +19,8 @@ from faunadb.fql.syntax.parser import parse_expression
 from faunadb.fql.typecheck.compatibility import Use, find_mismatch
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.paths import dead_end
-from faunadb.fql.typecheck.proven_mistakes import calls_write
+from faunadb.fql.typecheck.proven_mistakes import calls_write, miscompared_fields
+from faunadb.fql.typecheck.reporter import Reporter
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.signatures import DEFINITION_TYPES
 from faunadb.fql.typecheck.static_types import (
@@ -79,6 +80,7 @@ class DefinitionError(NamedTuple):
 
     A warning is a likely mistake that Fauna accepts. It rejects a change only if it is new and
     `is_harmful`: proven, and in code that writes, grants access, or feeds an index or a constraint.
+    One that `miscompares_field` is harmful in any code.
     """
 
     coll: int
@@ -87,10 +89,15 @@ class DefinitionError(NamedTuple):
     diagnostic: Diagnostic
     is_warning: bool = False
     is_harmful: bool = False
+    miscompares_field: bool = False
 
     @property
     def rejects_change(self) -> bool:
         return self.is_harmful or not self.is_warning
+
+    def in_read(self) -> DefinitionError:
+        """Return the error as it counts in code that only reads."""
+        return self._replace(is_harmful=self.miscompares_field)
 
 
 Check = tuple[Site, Callable[[Inference], None]]
@@ -106,7 +113,7 @@ def function_errors(types: SchemaTypes, function: FunctionDefinition) -> list[De
     is_harmful = any(one.is_harmful for one in found)
     if is_harmful and calls_write(types, types.parsed_lambda(function.body)):
         return found
-    return [one._replace(is_harmful=False) for one in found]
+    return [one.in_read() for one in found]
 
 
 def collection_errors(types: SchemaTypes, coll: CollectionDefinition) -> list[DefinitionError]:
@@ -118,7 +125,7 @@ def collection_errors(types: SchemaTypes, coll: CollectionDefinition) -> list[De
         is_indexed = site.kind == "compute" and site.name in indexed
         return is_indexed or site.kind in ("check", "index", "unique")
 
-    return [one if is_rule(one.site) else one._replace(is_harmful=False) for one in found]
+    return [one if is_rule(one.site) else one.in_read() for one in found]
 
 
 def role_errors(types: SchemaTypes, role: Fields, holders: Holders) -> list[DefinitionError]:
@@ -183,23 +190,31 @@ def _predicate_errors(
 def _run(types: SchemaTypes, coll: int, name: str, checks: list[Check]) -> list[DefinitionError]:
     errors = []
     for site, check in checks:
-        inference = Inference(types)
-        types.work.used = 0
-        try:
-            types.work.charge(4)
-            check(inference)
-        except WorkExceeded:
-            continue
-        finally:
-            inference.close()
-        reporter = inference.reporter
+        reporter = _report(check, types)
+        miscompared = miscompared_fields(types, reporter, partial(_report, check))
         found = [(one.diagnostic, one.is_allowed_in_schema) for one in reporter.errors]
         found += [(warning, True) for warning in reporter.final_warnings()]
         errors += [
-            DefinitionError(coll, name, site, diagnostic, is_warning, diagnostic in reporter.proven)
-            for diagnostic, is_warning in dict.fromkeys(found)
+            DefinitionError(
+                coll, name, site, one, is_warning, one in reporter.proven, one in miscompared
+            )
+            for one, is_warning in dict.fromkeys(found)
         ]
     return errors
+
+
+def _report(check: Callable[[Inference], None], types: SchemaTypes) -> Reporter:
+    """Return the findings of a check, or none if it exceeds the limit on the work."""
+    inference = Inference(types)
+    types.work.used = 0
+    try:
+        types.work.charge(4)
+        check(inference)
+    except WorkExceeded:
+        return Reporter(types)
+    finally:
+        inference.close()
+    return inference.reporter
 
 
 def _check_lambda(inference: Inference, text: str, signature: Function) -> None:

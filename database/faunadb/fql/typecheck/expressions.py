@@ -123,11 +123,16 @@ class Inference:
         self.types.work.charge_type(found)
         return found
 
-    def infer_conditional(self, node: Any, names: Names) -> Type:
-        """Infer the type of code that a condition may skip, or whose absence is tested."""
+    def infer_conditional(self, node: Any, names: Names, *, is_reached: bool) -> Type:
+        """Infer the type of code that a condition may skip, or whose absence is tested.
+
+        `is_reached` means that the arguments of the request cannot rule the code out.
+        """
         self.reporter.conditions += 1
+        self.reporter.data_conditions += is_reached
         found = self.infer(node, names)
         self.reporter.conditions -= 1
+        self.reporter.data_conditions -= is_reached
         return found
 
     def expect(self, node: Any, expected: Type, names: Names) -> None:
@@ -300,32 +305,38 @@ def _let(inference: Inference, node: nodes.Let, names: Names) -> Type:
 
 def _if(inference: Inference, node: nodes.If, names: Names) -> Type:
     inference.expect(node.condition, BOOLEAN, names)
-    is_about_data = _is_about_data(inference, node.condition, names)
-    inference.reporter.data_conditions += is_about_data
-    then = inference.infer_conditional(node.then, names)
-    otherwise = (
-        None if node.otherwise is None else inference.infer_conditional(node.otherwise, names)
-    )
-    inference.reporter.data_conditions -= is_about_data
-    if otherwise is None:
+    may_hold, may_fail = (_may_be(one, inference, node.condition, names) for one in (True, False))
+    then = inference.infer_conditional(node.then, names, is_reached=may_hold)
+    if node.otherwise is None:
         return _IF_WITHOUT_ELSE
+    otherwise = inference.infer_conditional(node.otherwise, names, is_reached=may_fail)
     inference.reporter.branches[id(node)] = then, otherwise
     return union((then, otherwise))
 
 
-def _is_about_data(inference: Inference, condition: Any, names: Names) -> bool:
-    """Return whether each test in a condition uses a document or a collection.
+def _may_be(outcome: bool, inference: Inference, condition: Any, names: Names) -> bool:
+    """Return whether the values of the arguments cannot keep a condition from having `outcome`.
 
     The answer matters only in a query with arguments, and is false in any other code.
     """
     if not inference.uses.has_arguments:
         return False
     match condition:
-        case nodes.Logical("&&" | "||", operands):
-            return all(_is_about_data(inference, one, names) for one in operands)
-        case nodes.Unary(operand=inner) | nodes.Tuple(elements=(inner,)):
-            return _is_about_data(inference, inner, names)
-    for node in walk_nodes(condition):
+        case nodes.Logical("&&" | "||" as operator, operands):
+            combine = all if outcome == (operator == "&&") else any
+            return combine(_may_be(outcome, inference, one, names) for one in operands)
+        case nodes.Unary(operand=inner):
+            return _may_be(not outcome, inference, inner, names)
+        case nodes.Tuple(elements=(inner,)):
+            return _may_be(outcome, inference, inner, names)
+    if inference.uses.is_present.get(id(condition)) and outcome == (condition.operator == "!="):
+        return True
+    return _is_about_data(inference, condition, names)
+
+
+def _is_about_data(inference: Inference, condition: Any, names: Names) -> bool:
+    """Return whether an expression in a query with arguments uses a document or a collection."""
+    for node in walk_nodes(condition) if inference.uses.has_arguments else ():
         inference.types.work.charge(1)
         name = _root_variable(node) if isinstance(node, nodes.Variable | nodes.This) else ""
         if holds_documents(names[name]) if name in names else inference.types.collection(name):
@@ -373,20 +384,22 @@ def _logical(inference: Inference, node: nodes.Logical, names: Names) -> Type:
     if node.operator == "??":
         *first, last = node.operands
         found: Type = NEVER
+        is_reached = True
         for operand in first:
-            given = inference.infer_conditional(operand, names)
+            given = inference.infer_conditional(operand, names, is_reached=is_reached)
+            is_reached = is_reached and (given == NULL or _is_about_data(inference, operand, names))
             is_absent = given == NULL and inference.uses.has_arguments  # Only in this request.
             found = union((found, ANY if is_absent else without_null(given)))
             inference.types.work.charge_type(found)
-        return union((found, inference.infer_conditional(last, names)))
+        return union((found, inference.infer_conditional(last, names, is_reached=is_reached)))
     inference.expect(node.operands[0], BOOLEAN, names)
     reporter = inference.reporter
     reporter.conditions += 1
     outer = reporter.data_conditions
-    is_about_data = True
+    is_reached = True
     for previous, operand in pairwise(node.operands):
-        is_about_data = is_about_data and _is_about_data(inference, previous, names)
-        reporter.data_conditions = outer + is_about_data
+        is_reached = is_reached and _may_be(node.operator == "&&", inference, previous, names)
+        reporter.data_conditions = outer + is_reached
         inference.expect(operand, BOOLEAN, names)
     reporter.conditions -= 1
     reporter.data_conditions = outer
@@ -418,8 +431,10 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
             is_decided = not isinstance(found, Unknown) and not _has_member(found, other)
             inference.uses.note_test((operand, found))
         elif isinstance(other, nodes.Literal) and other.value is None:
-            found = inference.infer_conditional(operand, names)
+            found = inference.infer_conditional(operand, names, is_reached=True)
             is_decided = found == NULL
+            is_present = not isinstance(found, Unknown) and NULL not in members(found)
+            inference.uses.is_present[id(node)] = is_present and node.operator in ("==", "!=")
         else:
             found = inference.infer(operand, names)
             compared.append(ID if is_identity_id(operand) else found)

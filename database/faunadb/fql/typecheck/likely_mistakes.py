@@ -1,7 +1,8 @@
 """Checks for code that runs without an error, but almost certainly not as its author intended.
 
 The findings are warnings. One that is proven becomes an error in code that writes, grants access or
-enforces a constraint (`checker.py` and `definitions.py`).
+enforces a constraint. A comparison of a declared field with another kind of type becomes one in all
+code (`proven_mistakes.py`).
 """
 
 from collections.abc import Iterable
@@ -10,7 +11,7 @@ from typing import Any
 
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Hint, Span
-from faunadb.fql.typecheck.compatibility import Use, error_text, find_mismatch
+from faunadb.fql.typecheck.compatibility import Problem, Use, error_text, find_mismatch
 from faunadb.fql.typecheck.members import Members
 from faunadb.fql.typecheck.reporter import (
     CALLED,
@@ -23,10 +24,12 @@ from faunadb.fql.typecheck.reporter import (
 from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
 from faunadb.fql.typecheck.static_types import (
     ANY,
+    DATE,
     ID,
     NEVER,
     NUMBER,
     STRING,
+    TIME,
     Constant,
     Document,
     Function,
@@ -34,12 +37,14 @@ from faunadb.fql.typecheck.static_types import (
     Overloads,
     Record,
     Scalar,
+    Tuple,
     Type,
     Variable,
     element_of,
     members,
     type_text,
     widen,
+    widen_deeply,
     without_null,
 )
 
@@ -51,6 +56,10 @@ _NAMED_PARAMETER = "To pass a function, name its parameter, as in `doc => doc.si
 _DOCUMENT_AND_ID = (
     "A document equals only a document. Compare it with the result of `byId`, or compare one of "
     "its fields."
+)
+_DATE_AND_TIME = (
+    "Convert one of them with `toDate()` or `toTime()`. The current date is `Date.today()`, and "
+    "the current time is `Time.now()`."
 )
 _VARIABLES_MAX = 32  # The number of variables that are considered as the owner of a field.
 
@@ -76,7 +85,16 @@ class LikelyMistakes:
         text = f"This compares `{show(left)}` with `{show(right)}`, which have no value in common"
         hints = self._comparison_hints(left, right, span)
         hints = hints or self._comparison_hints(right, left, span)
-        self._reporter.warn(text, span, *hints, is_proven=True)
+        warning = self._reporter.warn(text, span, *hints, is_proven=True)
+        if self._is_other_kind(left, right) and self._is_other_kind(right, left):
+            self._reporter.other_kinds.add(warning)
+
+    def _is_other_kind(self, one: Type, other: Type) -> bool:
+        """Return whether two types differ in more than their listed values, keys or lengths."""
+        found = find_mismatch(self._types, widen_deeply(one), widen_deeply(other), Use.COMPARED)
+        if found is None or found.problem is not Problem.WRONG_TYPE:
+            return False
+        return not (isinstance(found.given, Tuple) and isinstance(found.expected, Tuple))
 
     def _comparison_hints(self, one: Type, other: Type, span: Span) -> tuple[Hint, ...]:
         match other:
@@ -84,7 +102,7 @@ class LikelyMistakes:
                 return self._reporter.suggestion(text, span, lambda: allowed)
         if isinstance(one, Document) and widen(other) in (ID, STRING, NUMBER):
             return (Hint(_DOCUMENT_AND_ID, span),)
-        return ()
+        return (Hint(_DATE_AND_TIME, span),) if (one, other) == (DATE, TIME) else ()
 
     def check_called(self, receiver: Type, member: Type, span: Span) -> None:
         """Warn if a method that needs no arguments is used without parentheses.

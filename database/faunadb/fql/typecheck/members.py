@@ -158,7 +158,7 @@ class Members:
             declared = _system_document_member(document.name, name)
             return Member(declared or ANY, system_coll=SYSTEM_DOCUMENTS[document.name])
         coll = self._types.collection(document.name)
-        if coll is None:
+        if coll is None or (self._types.hides_fields and name in ("ts", "ttl")):
             return _UNKNOWN
         found = built_in_member("Document#", name, document.name)
         if found is not None:

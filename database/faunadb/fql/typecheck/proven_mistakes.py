@@ -2,7 +2,13 @@
 
 A mistake is proven if a field does not exist, or if the types in a comparison can never match. Such
 a test has the same result for every document, so it can delete or reveal all of them.
+
+A comparison of a declared field with another kind of type is an error in reads too, because its
+result looks plausible. Other comparisons, such as `1 < "a"`, keep the result of Fauna. A value
+that an enumeration does not list is of the same kind, so its removal breaks no deployed read.
 """
+
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -10,6 +16,7 @@ from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint
 from faunadb.fql.typecheck.calls import WRITES
+from faunadb.fql.typecheck.reporter import Reporter
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 
 _WRITE_METHODS = frozenset({*WRITES, "delete"})
@@ -19,6 +26,22 @@ _IF_INTENDED = "If this is intended, put the value in a variable of the type `An
 def as_error(mistake: Diagnostic) -> Diagnostic:
     """Return a proven mistake with a remedy, if it has none."""
     return mistake if mistake.hints else replace(mistake, hints=(Hint(_IF_INTENDED, mistake.span),))
+
+
+def miscompared_fields(
+    types: SchemaTypes, reporter: Reporter, check: Callable[[SchemaTypes], Reporter]
+) -> set[Diagnostic]:
+    """Return the proven comparisons of a declared field with another kind of type.
+
+    `check` repeats the check that filled `reporter`. A finding that disappears with the types of
+    the fields stems from one, even if the value has passed through variables and functions.
+    """
+    found = reporter.other_kinds & reporter.proven
+    if not found:
+        return found
+    types.work.used = 0
+    unrelated = {one.span for one in check(types.without_fields()).other_kinds}
+    return {one for one in found if one.span not in unrelated}
 
 
 def calls_write(types: SchemaTypes, code: nodes.Node) -> bool:

@@ -54,6 +54,7 @@ class Reporter:
         self.demoted: set[Span] = set()  # The warnings that `checking_again` has made of errors.
         # The findings that prove a field to be missing, or a comparison never to match.
         self.proven: set[Diagnostic] = set()
+        self.other_kinds: set[Diagnostic] = set()  # The comparisons of different kinds of type.
         self.skippable: set[Span] = set()  # The warnings in code that arguments may rule out.
         # The conditional warnings of the first `checking_again` of each lambda, by its `id()`.
         self._first_checks: dict[int, set[Span]] = {}
@@ -105,7 +106,7 @@ class Reporter:
             self.proven.add(diagnostic)
         return ANY
 
-    def warn(self, message: str, span: Span, *hints: Hint, is_proven: bool = False) -> None:
+    def warn(self, message: str, span: Span, *hints: Hint, is_proven: bool = False) -> Diagnostic:
         diagnostic = self._diagnostic(message, span, hints)
         self.warnings.append(diagnostic)
         if is_proven:
@@ -114,6 +115,7 @@ class Reporter:
             self.conditional.add(span)
         if self.conditions > self.data_conditions:
             self.skippable.add(span)
+        return diagnostic
 
     def final_warnings(self) -> list[Diagnostic]:
         """Return each warning once, except those that a later check has shown to be false."""

@@ -9,6 +9,7 @@ Invariant: nothing that is hidden from a caller affects its check, not even the 
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from copy import copy
 from typing import Any
 
 from faunadb.cache import code_bytes, memoized
@@ -43,6 +44,9 @@ class SchemaTypes:
     keeps_variants = False
     """Whether similar members of a written union, such as objects with equal keys, stay apart."""
 
+    hides_fields = False
+    """Whether the fields of all documents are `Any`. See `without_fields`."""
+
     def __init__(self, schema: Schema, work: Work, roles: tuple[str, ...] | None = None) -> None:
         self.schema = schema
         self.work = work
@@ -52,6 +56,13 @@ class SchemaTypes:
         self._fields: dict[int, dict[str, str]] = {}
         # The types of functions and computed fields that have no signature, by (ID, field name).
         self.inferred: dict[tuple[int, str], Type] = {}
+
+    def without_fields(self) -> SchemaTypes:
+        """Return these types as if no collection declared anything about its documents."""
+        types = copy(self)
+        types.hides_fields = True
+        types.inferred = {}
+        return types
 
     def collection(self, name: str) -> CollectionDefinition | None:
         """Return the user collection with this name or alias, or None."""
@@ -68,10 +79,12 @@ class SchemaTypes:
 
         A privilege with a predicate counts, even if the predicate never passes.
         """
+        is_function = isinstance(definition, FunctionDefinition)
+        if self.hides_fields and not is_function:
+            return False
         if not self.is_restricted:
             return True
         self.work.charge(len(self._roles) // 4)
-        is_function = isinstance(definition, FunctionDefinition)
         return any(
             allowed and (action == "call") == is_function
             for role in self._roles

@@ -93,6 +93,19 @@ def test_update_has_all_results_that_a_transaction_has_changed(world: World) -> 
     assert {"type": "start", "heartbeat_ms": 5000} == client.messages[0]
 
 
+def test_comparison_of_a_declared_field_with_another_kind_of_type_fails(world: World) -> None:
+    world.write("Collection.create({name: 'Bill', fields: {due: {signature: 'Date'}}})")
+    world.is_typechecked = True
+
+    client = world.watch(
+        wrong="Bill.where(.due < Time.now()).count()",
+        right="Bill.where(.due < Date.today()).count()",
+    )
+
+    assert {"right": 0} == client.results
+    assert "invalid_query" in str(client.errors["wrong"])
+
+
 def test_skip_scan_is_evaluated_again_for_a_new_first_term(world: World) -> None:
     indexes = "{byTeamRoom: {terms: [{field: 'team'}, {field: 'room'}]}}"
     world.write(f"Collection.create({{name: 'Desk', indexes: {indexes}}})")

@@ -63,7 +63,7 @@ def test_comparison_is_refused_in_a_write_exactly_if_its_values_differ(store):
 
         read, write = run(store, f"{selection}.count()"), run(store, f"{selection}.forEach(close)")
 
-        assert (200, never_matches) == (read["status"], "warning" in read["summary"]), selection
+        assert never_matches == ("no value in common" in read["summary"]), selection
         assert (400 if never_matches else 200) == write["status"], selection
 
 
@@ -79,7 +79,7 @@ def test_comparison_is_refused_in_a_write_exactly_if_its_values_differ(store):
         "if (User(id).exists()) Ticket.where(.owner != id).forEach(.delete())",
         "if (id == '7') Ticket.where(.count > '1').forEach(.delete())",
         "let isOther = t => t.owner != id; Ticket.where(isOther).forEach(.delete())",
-        "Ticket.where(.owner != id).forEach(t => t[method]())",
+        "Ticket.where(.state != 'gone').forEach(t => t[method]())",
         "Ticket.where(.data.txet != id).forEach(.delete())",
         "Ticket.byCount({ to: id }).forEach(.delete())",
         "Ticket.byCount({ form: 9 }).forEach(.delete())",
@@ -96,7 +96,7 @@ def test_proven_mistake_in_a_write_is_refused(store, text):
 @pytest.mark.parametrize(
     "text",
     [
-        "Ticket.where(.owner != id).map(t => t[field]).toArray()",
+        "Ticket.where(.state != 'gone').map(t => t[field]).toArray()",
         "Ticket.where(t => if (field == 'text') t.text == id else t.count == id).forEach(close)",
         "Ticket.where(t => field == 'count' && t.count == id || t.text == id).forEach(.delete())",
         "let f: ({ a: Int }) => Any = x => Org.create(x); f({ a: 1, b: 2 }).id",
@@ -140,8 +140,8 @@ SUSPICIOUS = [
     (role(f"{{ let mine: Any = {ME}.org; t.org == mine }}"), ""),
     (role("t.owner == Query.identity()") + "@role(r) function f() { 1 }", ""),
     (role(f"{ME}.isAdmin == true") + "@role(r) function f() { 1 }", ""),
-    ("function others(id: String): Any { Ticket.where(.owner != id) }", ""),
-    ("", "compute mine = (.owner == '7')"),
+    ("function others(id: String): Any { Ticket.where(.state != 'gone') }", ""),
+    ("", "compute isGone = (.state == 'gone')"),
     ("", "index i { terms [mva(.text)] }"),
 ]
 

@@ -104,7 +104,8 @@ def test_error_points_at_the_field_of_a_write(store: EngineStore) -> None:
     [
         "Book.byId(1)!.titel",
         "Book.create({ title: 1 })",
-        "Reader.byTier('gold')",
+        "Reader.byTier(1)",
+        "Book.where(.title == 1)",
         "Loan.byId(1)!.book.titel",
         "thickest(1)",
         "motto().nothing",

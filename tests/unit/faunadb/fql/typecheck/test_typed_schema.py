@@ -153,7 +153,7 @@ def test_likely_mistake_in_a_predicate_is_a_warning(
 @pytest.mark.parametrize(
     ("code", "message"),
     [
-        ("Loan.where(.reader == 1)", "`.reader == 1` in function `f`: This compares `Reader` with"),
+        ("Reader.where(.tier == 'x')", "`.tier == 'x'` in function `f`: This compares"),
         ("Book.all() { n: countdown(.pages) }", "`.pages` in function `f`: Expected a value"),
         ("Book.all().forEach(.delete)", "`.delete` in function `f`: Function is not called. Call"),
         ("let g = b => b.page; g(Book(1))", "`page` in function `f`: Type `Ref<Book>` does not"),
@@ -168,9 +168,9 @@ def test_likely_mistake_in_a_function_does_not_reject_a_push(
 
 
 def test_warning_about_a_function_is_shown_to_a_server_key(store: EngineStore) -> None:
-    text = function("() => Loan.where(.reader == 1)")
+    text = function('() => Reader.where(.tier == "x")')
     summary = store.query(text, "library:server", commit=False)["summary"]
-    assert summary.startswith("warning: Check `.reader == 1` in function `f`")
+    assert summary.startswith('warning: Check `.tier == "x"` in function `f`')
 
 
 def test_warning_about_a_role_is_shown_only_to_an_admin() -> None:
