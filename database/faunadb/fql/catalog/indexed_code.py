@@ -8,7 +8,7 @@ Note: a use that the analysis cannot follow is accepted. It rejects the write of
 entry needs it (`executor/computed_index.py`).
 """
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -16,6 +16,7 @@ from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.fsl.to_definition import split_path
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.zones import is_named_zone
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.nodes import children
 from faunadb.fql.syntax.parser import parse_lambda
@@ -32,6 +33,20 @@ _REFERENCE = "reference"  # To another document.
 _ID = "ID"
 _COLLECTION = "collection"
 _FQL = "FQL"
+_SET_MODULE = "Set"
+_SET = "set"
+_ZONE_NAME = "zone name"  # A string that would be taken as one.
+_SET_METHODS = (_SUBSET_METHODS - {"toArray"}) | {"concat", "flatMap", "map", "pageSize"}
+_ZONE_POSITIONS = {"toDate": 0, "toTime": 0, "format": 1, "startOf": 1}
+_USES_ZONE = (
+    "use a named time zone, whose rules can change with an upgrade. Store the value in the "
+    'document, index the time itself, or use an offset such as "+02:00"'
+)
+_UNSTORABLE = {
+    _ID: "return an ID. Call its `toString()`",
+    _SET: "return a set. Call its `toArray()`",
+    _COLLECTION: "return a collection. Call its `toString()`",
+}
 # The modules whose members differ between queries. None stands for all members.
 _VARYING = {"Time": ("now",), "Date": ("today",), "UUID": ("random",), "Query": None}
 _READS_REFERENCE = "read a referenced document, as `!`, `?.`, `??` and `== null` do too"
@@ -89,9 +104,7 @@ def violations(
     for name in {name for _, name in indexed} & computed.keys():
         analysis = _Analysis(rt, data, collections, functions)
         result = analysis.enter(_Closure(parse_lambda(computed[name]["body"]), {}), [[_DOCUMENT]])
-        if _has_id(rt, result):
-            analysis.found.add("return an ID. Call its `toString()`")
-        operations[name] = analysis.found
+        operations[name] = analysis.found | set(_unstorable(rt, result))
     return {
         Violation(name, operation, computed[name]["body"], index)
         for index, name in indexed
@@ -106,10 +119,16 @@ def global_names(rt: Runtime, body: nodes.Lambda | nodes.ShortLambda) -> set[str
     return analysis.global_names
 
 
-def _has_id(rt: Runtime, values: _Values) -> bool:
+def _unstorable(rt: Runtime, values: _Values) -> Iterator[str]:
     rt.charge(1)
-    members = (part for value in values if isinstance(value, dict) for part in value.values())
-    return _ID in values or any(_has_id(rt, part) for part in members)
+    for value in values:
+        if isinstance(value, dict):
+            for part in value.values():
+                yield from _unstorable(rt, part)
+        elif isinstance(value, _Closure):
+            yield "return a function"
+        elif value in _UNSTORABLE:
+            yield _UNSTORABLE[value]
 
 
 def _is_null(node: nodes.Node) -> bool:
@@ -196,6 +215,8 @@ class _Analysis:
 
     def _combine(self, node: nodes.Node, parts: list[_Values]) -> _Values:
         match node:
+            case nodes.Literal(value=str(text)) if is_named_zone(text):
+                return [_ZONE_NAME]
             case nodes.Logical(operator="??"):
                 return _merged([*map(self._read, parts[:-1]), parts[-1]])
             case nodes.Binary(operator="==" | "!=") if any(map(_is_null, (node.left, node.right))):
@@ -230,7 +251,7 @@ class _Analysis:
             return [_COLLECTION]  # It can form a reference or be compared, which reads nothing.
         elif name in ("newId", "TransactionTime"):
             self.found.add(f"call `{name}`")
-        return [name] if name == _FQL or name in _VARYING else []
+        return [name] if name in (_FQL, _SET_MODULE, *_VARYING) else []
 
     def _read(self, values: _Values) -> _Values:
         if _REFERENCE in values:
@@ -238,13 +259,15 @@ class _Analysis:
         return values
 
     def _declared(self, declared: nodes.Type) -> _Values:
-        """Return the references in a value of a field's type."""
+        """Return the references and zone names in a value of a field's type."""
         self._rt.charge(1)
         match declared:
             case nodes.TypeApplication(name="Ref"):
                 return [_REFERENCE]
             case nodes.TypeName(name=name) if name in self._collections:
                 return [_REFERENCE]
+            case nodes.TypeLiteral(value=str(text)) if is_named_zone(text):
+                return [_ZONE_NAME]
             case nodes.TypeNullable(base=base):
                 return self._declared(base)
             case nodes.TypeUnion(members=members):
@@ -268,9 +291,20 @@ class _Analysis:
             case nodes.Call():
                 return self._call(values, arguments)
             case nodes.Method(name=name):
-                own = self._call(self._member(values, name), arguments)
-                return own or self._array_method(values, name, arguments)
+                if own := self._member(values, name):
+                    return self._call(own, arguments)
+                return self._built_in_method(values, name, arguments)
         return self._read(values)
+
+    def _built_in_method(self, values: _Values, name: str, arguments: list[_Values]) -> _Values:
+        position = _ZONE_POSITIONS.get(name, len(arguments))
+        if position < len(arguments) and _ZONE_NAME in arguments[position]:
+            self.found.add(_USES_ZONE)
+        if name == "highlights":
+            self.found.add("call `highlights`. Use a text index")
+        found = [one for one in self._array_method(values, name, arguments) if one != _SET]
+        is_new_set = name == "toSet" or (_SET_MODULE in values and name in ("single", "sequence"))
+        return [*found, _SET] if is_new_set or (_SET in values and name in _SET_METHODS) else found
 
     def _array_method(self, values: _Values, name: str, arguments: list[_Values]) -> _Values:
         elements = _elements(values)
@@ -300,6 +334,10 @@ class _Analysis:
             found.append([_ID])
         elif key != "coll":
             self._read(values)
+        elif _DOCUMENT in values or _REFERENCE in values:
+            found.append([_COLLECTION])
+        if _FQL in values and key in (_SET_MODULE, *_VARYING):
+            found.append([key])
         if _DOCUMENT in values and key in self._fields:
             found.append(self._declared(parsed_type(self._fields[key]["signature"])))
         return _merged(found)

@@ -11,6 +11,11 @@ ZONE_STEPS = 20
 _OFFSET = re.compile(r"([+-])([01]\d|2[0-3]):([0-5]\d)", re.ASCII)
 
 
+def is_named_zone(zone: str) -> bool:
+    """Return whether an argument is taken as the name of a zone, whose rules can change."""
+    return zone != "UTC" and not _OFFSET.fullmatch(zone)
+
+
 def parse_zone(rt: Runtime, zone: str) -> tzinfo:
     """Return the zone for an argument. Raises `invalid_argument` and `NotIndexable`."""
     if zone == "UTC":

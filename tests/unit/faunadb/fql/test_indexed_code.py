@@ -2,7 +2,9 @@
 
 import pytest
 
+from faunadb.fql.catalog import validate_schema
 from support.fql.engine_store import EngineStore
+from support.fql.pushes import push, refusal_of
 
 TS, COMPUTED = "use a doc's ts field", "use computed fields"
 CREATE = """Collection.create({ name: "Probe",
@@ -65,3 +67,64 @@ def test_forbidden_operation_is_found_behind_any_name(
     error = store.query(CREATE, "typed:admin", commit=False, body=body, path=path)["data"]
     assert "invalid_schema" == error["code"]
     assert f"in indexes or constraints cannot {operation}" in error["message"]
+
+
+SALE = """collection Shop {}
+collection Sale {
+  time: Time; note: String; tags: Array<String>; shop: Ref<Shop>; offset: String
+  zone: "Europe/Berlin" | "Asia/Tokyo"
+  compute k = (s => BODY)
+  index byK { terms [.k] }
+}"""
+WRITE = """Sale.create({ time: Time("2024-01-01T23:30:00Z"), note: "a", tags: ["a"], shop: Shop(1),
+  offset: "+01:00", zone: "Asia/Tokyo" }).id"""
+ZONE_USES = [
+    "s.time.toDate(ZONE)",
+    "s.time.format('%Y', ZONE)",
+    "s.time.startOf('day', ZONE)",
+    "Date('2024-01-01').toTime(ZONE, '09:00')",
+    "{ let options = { zone: ZONE }; let day = z => s.time.toDate(z); day(options.zone) }",
+    "[ZONE].map(zone => s.time.toDate(zone))",
+    "{ let own = { toDate: zone => zone }; own.toDate(ZONE) }",
+]
+ZONES = ["'Europe/Berlin'", "'Europe/Bern'", "'UTC'", "'-02:30'", "s.zone", "s.offset"]
+BODIES = [
+    *(use.replace("ZONE", zone) for use in ZONE_USES for zone in ZONES),
+    "s.time.format('Europe/Berlin')",
+    "s.note.highlights('a')",
+    "FQL.Time.now()",
+    "FQL.Date('2024-01-01')",
+    "s.tags.toSet()",
+    "s.tags.toSet().map(.length).take(1)",
+    "s.tags.toSet().map(.length).toArray()",
+    "s.tags.toSet().first()",
+    "{ all: Set.single(s.note) }",
+    "Set.sequence(0, 2).count()",
+    "[s.coll]",
+    "s.shop.coll",
+    "s.shop.coll.toString()",
+    "s.shop.coll == s.coll",
+    "[x => x]",
+    "s.tags.map(x => x)",
+]
+
+
+@pytest.mark.sampled(12)
+@pytest.mark.parametrize("body", BODIES)
+def test_push_is_refused_exactly_if_the_write_would_be(
+    body: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The model is the evaluation, in a database whose push was not analysed."""
+    schema = SALE.replace("BODY", body)
+    stored = EngineStore()
+    with monkeypatch.context() as patch:
+        patch.setattr(validate_schema, "violations", lambda *_: set())
+        push(stored, schema)
+    response = stored.query(WRITE)
+
+    if response["status"] == 200:
+        push(EngineStore(), schema)
+    else:
+        assert "cannot index the document" in response["summary"]
+        assert "in indexes or constraints cannot" in refusal_of(EngineStore(), schema)
+        push(stored, schema.replace("index byK", "history_days 1; index byK"))

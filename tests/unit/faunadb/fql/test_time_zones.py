@@ -132,11 +132,13 @@ def test_database_of_the_system_is_not_used(tmp_path):
 def test_index_cannot_depend_on_the_rules_of_a_zone(zone, is_refused):
     """After an upgrade, a deletion would compute another entry than the write did."""
     store = EngineStore(typechecked=False)
-    store.data(f"""Collection.create({{
-      name: "Sale", computed_fields: {{ day: {{ body: 's => s.time.toDate("{zone}")' }} }},
-      indexes: {{ byDay: {{ terms: [{{ field: "day" }}] }} }} }})""")
+    store.data("""Collection.create({
+      name: "Sale", computed_fields: { day: { body: 's => s.time.toDate(s.zone)' } },
+      indexes: { byDay: { terms: [{ field: "day" }] } } })""")
 
-    response = store.query('Sale.create({ time: Time("2024-01-01T23:30:00Z") }).id')
+    response = store.query(
+        'Sale.create({ time: Time("2024-01-01T23:30:00Z"), zone: z }).id', z=zone
+    )
 
     assert is_refused == ("day uses a named time zone" in str(response["data"]))
     assert (not is_refused) == store.data('Sale.byDay(Date("2024-01-02")).nonEmpty()')

@@ -135,8 +135,10 @@ def test_later_character_is_left_unchanged(monkeypatch: pytest.MonkeyPatch) -> N
     assert ord("Ä") not in code_points_with(lambda char: char in "AÄ")
 
 
-def test_index_cannot_depend_on_the_text_analysis() -> None:
+def test_index_cannot_depend_on_the_text_analysis(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a text index records the versions of the Unicode data and of the stemmer."""
+    # Only an earlier release has accepted the definition.
+    monkeypatch.setattr("faunadb.fql.catalog.validate_schema.violations", lambda *_: set())
     store = EngineStore(typechecked=False)
     store.data("""Collection.create({
       name: "Note", computed_fields: { hits: { body: 'n => n.text.highlights("a").length' } },
