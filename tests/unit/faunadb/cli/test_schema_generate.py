@@ -85,6 +85,7 @@ def test_script_for_the_shell_is_skipped() -> None:
         ("more.fsl", "function f() {\n  Book.byId(1)!.isbn\n}", "`isbn`\nat more.fsl:2:17"),
         ("z.fql", "query titles() { 1 }", "`titles` is already used in queries/books.fql"),
         ("z.fql", "query Book() { 1 }", "`Book` is already used in the schema"),
+        ("z.fql", "query a(t: Time) { Book.where(.title < t) }", "have no value in common"),
         ("z.fql", "query a(x, x) { 1 }", "Duplicate lambda argument"),
         ("z.fql", "query a(_) { 1 }", "needs a name. Replace `_`.\nat z.fql:1:9"),
         ("z.fql", "query a(x: Novel) { x }", "Unknown type `Novel`"),

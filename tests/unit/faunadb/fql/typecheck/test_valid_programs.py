@@ -164,10 +164,13 @@ def test_examples_of_the_reference_page_get_warnings(column: str, status: int) -
         assert status == store.query(write, typecheck=True)["status"], text
 
 
-def test_examples_of_the_reference_page_are_rejected() -> None:
-    store, examples = reference_examples("Rejected example")
+@pytest.mark.parametrize(
+    ("column", "count"), [("Rejected example", 10), ("Rejected comparison", 2)]
+)
+def test_examples_of_the_reference_page_are_rejected(column: str, count: int) -> None:
+    store, examples = reference_examples(column)
 
-    assert len(examples) > 10
+    assert len(examples) > count
     for text in examples:
         assert (
             store.query(text, commit=False)["data"] != store.query(text, typecheck=True)["data"]
