@@ -236,7 +236,7 @@ MUTATIONS = (
         file="fql/typecheck/expressions.py",
         old="    if inference.uses.is_present.get(id(condition)) and",
         new="    if False and",
-        test=f"{LAWS}/test_compared_kinds.py::{KINDS_LAW}",
+        test=f"{LAWS}/test_compared_kinds.py::test_date_is_not_compared_with_a_time",
     ),
     Mutation(
         name="unique constraint becomes active before its build",

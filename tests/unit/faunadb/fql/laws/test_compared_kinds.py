@@ -105,6 +105,7 @@ def test_read_is_refused_exactly_if_a_declared_field_meets_another_kind(store, p
         "Typed.where(.tags.includes(now))",
         "Typed.where(.tags == [now])",
         "Typed.where(.ts > Date.today())",
+        "Typed.where(one => now == null || one.day < now)",
         "Typed.from_day(range)",
         "Typed.where(one => range.all == true || one.day < range.to)",
         "Typed.from_tags({ from: [now] })",
