@@ -4,6 +4,7 @@ from mutation.model import Mutation
 
 READS = "tests/unit/faunadb/node/state/test_column_reads.py"
 CACHE = "tests/unit/faunadb/store/columns/test_cache.py"
+SIZES = "tests/unit/faunadb/store/columns/test_array_sizes.py"
 PAUSED = f"{READS}::test_paused_reports_see_their_own_times_whatever_happens_to_their_table[0]"
 
 MUTATIONS = (
@@ -41,5 +42,19 @@ MUTATIONS = (
         old="added_bytes = slot.size_bytes - ",
         new="added_bytes = slot.segment.size_bytes - ",
         test=f"{CACHE}::test_no_limit_is_exceeded_by_a_single_byte",
+    ),
+    Mutation(
+        name="matrix of vectors has room for the nulls",
+        file="model/arrays/vectors.py",
+        old="np.empty((len(lengths), dimensions), np.float32)",
+        new="np.zeros((len(values), dimensions), np.float32)",
+        test=f"{SIZES}::test_memory_follows_the_vectors_that_exist_through_any_writes",
+    ),
+    Mutation(
+        name="column cache allocates before it checks the size",
+        file="store/columns/segments.py",
+        old="            self._reserve(self._allocated_bytes)\n",
+        new="            pass\n",
+        test=f"{SIZES}::test_array_that_exceeds_the_limit_is_never_allocated",
     ),
 )

@@ -123,7 +123,7 @@ class FieldDecoder:
             columns = selection.split_block(self._payloads(block))[: len(self.names)]
             if not any(mvcc.PLACEHOLDER in b"".join(column) for column in columns):
                 return list(columns)
-        return [list(map(encode_value, column)) for column in self.all_columns(block)]
+        return list(map(_encoded, self.all_columns(block)))
 
     def _select(self) -> _Selection:
         migrations = () if self._coll is None else self._coll.migrations
@@ -172,6 +172,13 @@ class _Selection:
     @cached_property
     def split_block(self) -> Callable[[list[bytes]], list[list[Encoded]]]:
         return block_splitter(self.fields.sources)
+
+
+def _encoded(column: Column) -> Sequence[Encoded]:
+    """Encode each object once, because a migration can add a large value to every document."""
+    distinct = dict(zip(map(id, column), column, strict=True))
+    encoded = dict(zip(distinct, map(encode_value, distinct.values()), strict=True))
+    return list(map(encoded.__getitem__, map(id, column)))
 
 
 def _replaced(column: Column, places: list[int], values: Column) -> Column:

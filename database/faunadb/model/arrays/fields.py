@@ -16,7 +16,7 @@ from faunadb.model.arrays.scalars import (
     narrowed,
     scalars_of,
 )
-from faunadb.model.arrays.vectors import matrix_of
+from faunadb.model.arrays.vectors import Reserve, matrix_of
 from faunadb.model.field_types import CheckTime
 from faunadb.model.value_codec import NULL, decode_value, encode_value
 
@@ -45,7 +45,10 @@ class Pooled(msgspec.Struct, frozen=True, eq=False, gc=False):
 
 
 class Omitted(msgspec.Struct, frozen=True, eq=False, gc=False):
-    """Large values that are not kept. None is a reference. `matrix` is set for embeddings."""
+    """Large values that are not kept. None is a reference.
+
+    `matrix` is set for embeddings, and has a row for each value that is not null.
+    """
 
     nulls: Mask
     matrix: Array | None
@@ -54,16 +57,20 @@ class Omitted(msgspec.Struct, frozen=True, eq=False, gc=False):
     def size_bytes(self) -> int:
         return self.nulls.nbytes + (0 if self.matrix is None else self.matrix.nbytes)
 
+    def matrix_rows(self) -> Array:
+        """Return the row of `matrix` for each value. That of a null has no meaning."""
+        return np.cumsum(~self.nulls) - 1
+
 
 FieldArray = Scalars | Pooled | Omitted
 
 
-def field_array(values: Packed, check_time: CheckTime) -> FieldArray:
+def field_array(values: Packed, check_time: CheckTime, reserve: Reserve) -> FieldArray:
     """Return the form that suits the values of a field."""
     if (scalars := _scalars(values, check_time)) is not None:
         return scalars
     first_bytes = values.first_bytes()
-    matrix = matrix_of(values, check_time)
+    matrix = matrix_of(values, check_time, reserve)
     is_large = len(values.buffer) > VALUE_BYTES_MAX * len(values)
     if matrix is not None or (is_large and _EXTENSION not in first_bytes):
         return Omitted(first_bytes == NULL[0], matrix)
@@ -109,7 +116,7 @@ def has_values(array: FieldArray, rows: Array, encoded: bytes) -> bool:
 
 
 def updated(
-    old: FieldArray, new: Packed, splice: Combine, check_time: CheckTime
+    old: FieldArray, new: Packed, splice: Combine, check_time: CheckTime, reserve: Reserve
 ) -> FieldArray | None:
     """Return the rows that `splice` takes from `old` and `new`, or None if the form changes."""
     match old:
@@ -119,11 +126,29 @@ def updated(
         case Pooled():
             return _updated_pool(old, new, splice, check_time)
     first_bytes = new.first_bytes()
-    nulls = splice([old.nulls, first_bytes == NULL[0]])
+    new_nulls = first_bytes == NULL[0]
+    nulls = splice([old.nulls, new_nulls])
     if old.matrix is None:
         return None if _EXTENSION in first_bytes else Omitted(nulls, None)
-    matrix = matrix_of(new, check_time, old.matrix.shape[1])
-    return None if matrix is None else Omitted(nulls, splice([old.matrix, matrix]))
+    if (added := matrix_of(new, check_time, reserve, old.matrix.shape[1])) is None:
+        return None
+    count = len(old.matrix)
+    rows = splice([old.matrix_rows(), count + Omitted(new_nulls, added).matrix_rows()])[~nulls]
+    return Omitted(nulls, _spliced_matrix(old.matrix, added, rows, reserve))
+
+
+def _spliced_matrix(old: Array, added: Array, rows: Array, reserve: Reserve) -> Array:
+    """Return the `rows` of `old` followed by `added`, which has them in order, with one copy."""
+    is_added = rows >= len(old)
+    if is_added.all():
+        return added
+    is_in_place = len(rows) == len(old) and (is_added | (rows == np.arange(len(old)))).all()
+    if is_in_place and np.array_equal(old[is_added], added):
+        return old
+    reserve(len(rows) * old[0].nbytes)
+    matrix = old.take(rows, axis=0, mode="clip")
+    matrix[is_added] = added
+    return matrix
 
 
 def _updated_pool(old: Pooled, new: Packed, splice: Combine, check_time: CheckTime) -> Pooled:

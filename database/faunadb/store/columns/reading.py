@@ -40,6 +40,7 @@ LARGE_BYTES = 128 * 1024
 PATCHED_ROWS_MIN = 1024  # A segment that lacks more writes, and a quarter of its size, is rebuilt.
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
 _PATCH_BLOCK_BYTES = 16 * 1024
+_RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
 _TRANSIENT_BYTES_MAX = 128 * 1024  # Only the growth of the process limits a read of this size.
 
 
@@ -292,7 +293,7 @@ class Collection:
         return slot
 
     def _rows(self, blocks: Iterable[LiveBlock], names: Iterable[str], *, is_limited: bool) -> Rows:
-        rows = Rows(self._decoder(tuple(names)))
+        rows = Rows(self._decoder(tuple(names)), self._reserve)
         for block in blocks:
             rows.add(block)
             self.cache.decoded_total += len(block)
@@ -300,6 +301,14 @@ class Collection:
             if is_limited and rows.is_full:
                 break
         return rows
+
+    def _reserve(self, size_bytes: int) -> None:
+        """Take unusually much memory from the cache's share, or else move the query to a worker."""
+        if size_bytes <= _RESERVED_BYTES_MAX and (table := self._table()):
+            if self.cache.make_room(table, size_bytes):
+                return
+            table.slot_bytes = max(table.slot_bytes, size_bytes)  # The next query does not try.
+        self.meter.charge_memory(size_bytes)
 
     def _decoder(self, names: tuple[str, ...]) -> FieldDecoder:
         return self._decoders.setdefault(names, FieldDecoder(self.coll, self.meter, names))

@@ -82,6 +82,8 @@ def _estimated(
         return None
     if (unit := unit_rows([query], dimensions)) is None:
         return None
+    if len(matrix) < len(vectors.array.nulls):
+        index = vectors.array.matrix_rows()[index]
     rt.charge(1 + vectors.size * dimensions // _ELEMENTS_PER_STEP)
     with np.errstate(under="ignore"):
         if vectors.size > _GATHERED_SHARE_MAX * len(matrix):
