@@ -9,6 +9,7 @@
 
 from mutation.aggregates import MUTATIONS as AGGREGATES
 from mutation.authorization import MUTATIONS as AUTHORIZATION
+from mutation.background import MUTATIONS as BACKGROUND
 from mutation.backups import MUTATIONS as BACKUPS
 from mutation.batches import MUTATIONS as BATCHES
 from mutation.columns import MUTATIONS as COLUMNS
@@ -56,6 +57,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *EXECUTOR,
     *AGGREGATES,
     *COLUMNS,
+    *BACKGROUND,
     *PREPARED,
     *LAWS,
     *LIVE,

@@ -36,7 +36,7 @@ MUTATIONS = (
     Mutation(
         name="history that a build of totals needs is removed",
         file="store/history/mvcc_gc.py",
-        old="min([horizon, *_held_times(owner, is_index=key.startswith(keys.INDEXES))])",
+        old="min([horizon, *held])",
         new="horizon",
         test=f"{TOTALS}::test_build_keeps_the_history_that_it_reads[active]",
     ),

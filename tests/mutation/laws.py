@@ -175,22 +175,22 @@ MUTATIONS = (
     Mutation(
         name="check accepts wrong entries",
         file=CHECK,
-        old="if total % _MODULUS else None",
+        old="if any(digest := _encoded(sums)) else None",
         new="if False else None",
         test=REPAIR,
     ),
     Mutation(
         name="repair leaves the wrong entries",
         file=CHECK,
-        old="if keys.key_ts(key) <= index.checked_at_us and",
+        old="if is_suspect and",
         new="if False and",
         test=REPAIR,
     ),
     Mutation(
         name="check takes an entry with the transaction's time for a wrong one",
         file=CHECK,
-        old="elif mvcc.PLACEHOLDER in raw:",
-        new="elif False:",
+        old="if mvcc.PLACEHOLDER not in raw:",
+        new="if True:",
         test=f"{CHECKS}::test_index_that_is_right_keeps_its_entries_history_and_cursors",
     ),
     Mutation(

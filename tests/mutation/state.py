@@ -211,8 +211,8 @@ MUTATIONS = (
     Mutation(
         name="later parts of a build step overwrite concurrent writes",
         file="node/leader/leader.py",
-        old="if query.kind.yields_to_writes:",
-        new="if query.kind.yields_to_writes and query.attempt == 1:",
+        old="if query.kind.yields_to_writes:\n                outcome",
+        new="if query.kind.yields_to_writes and query.attempt == 1:\n                outcome",
         test="tests/unit/faunadb/node/test_background_work.py"
         "::test_writes_between_the_parts_of_a_step_leave_no_wrong_entries",
     ),

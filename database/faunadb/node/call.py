@@ -4,6 +4,7 @@ A client's HTTP request is itself a call (`api/request.py`). Each stage takes a 
 notes its results in them. `pipeline.py` gives the order of the stages.
 """
 
+import math
 from collections.abc import Callable
 from enum import IntEnum
 from operator import attrgetter
@@ -88,6 +89,8 @@ class Call(msgspec.Struct, eq=False):
     cpu_s: float = 0.0  # of its last evaluation on the event loop
     is_recorded: bool = False  # an earlier attempt has recorded that this request wrote nothing
     part: Evaluated | None = None  # of a build step; see `leader/index_builder.py`
+    since_s: float = math.inf  # when a long write began, or a build step was ready
+    precedes_steps: int | None = None  # of builds in this database; see `leader/precedence.py`
 
     def done(self, result: Result) -> None:
         """End the evaluation. After `NotLeader` or `NotReadOnly`, the query is routed again."""

@@ -535,8 +535,8 @@ def _background_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     yield gauge(
         "indexes_waiting_for_space",
-        "Index builds that wait, so that writes keep their disk space. Only the leader counts.",
-        survey.waiting,
+        "Builds and checks that wait, so that writes keep disk space. Only the leader counts.",
+        leadership.indexes_waiting_for_space,
     )
     yield gauge(
         "unchecked_indexes",

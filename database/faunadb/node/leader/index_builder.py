@@ -12,6 +12,7 @@ A repeated step is short, so that a build also advances if several parts rarely 
 
 The checks of older indexes (`store/catalog/index_check.py`) run in the same way, `CHECKS_MAX` at a
 time. A check gives way to a build of its database, and one that would fail is postponed instead.
+Without spare space it makes no step, because even a comparison keeps history on the volume.
 
 Invariants: no I/O. Only the queue of builds is replicated, so a new leader resumes every build.
 """
@@ -116,16 +117,17 @@ class IndexBuilder:
         return True
 
     def due_steps(self, *, has_spare_space: bool) -> list[Call]:
-        """Return the steps that the caller must now pass to `Leader.write`.
-
-        A check needs no spare space, because it rarely writes, and wrong entries cannot wait.
-        """
+        """Return the steps that the caller must now pass to `Leader.write`."""
         now_s = self._clock.monotonic_s()
         writes = []
-        for build in self._builds.values():
-            if build.due_s is not None and now_s >= build.due_s:
+        for build in list(self._builds.values()):
+            if build.due_s is None or now_s < build.due_s:
+                continue
+            if build.step.is_check and not has_spare_space:
+                self._end(build)  # The queue or the next survey has it again.
+            else:
                 build.due_s = None
-                build.lacks_space = not (has_spare_space or build.step.is_check)
+                build.lacks_space = not has_spare_space
                 query = Query(
                     IndexBuild(msgspec.structs.replace(build.step, lacks_space=build.lacks_space)),
                     timeout_ms=STEP_TIMEOUT_S * 1000,

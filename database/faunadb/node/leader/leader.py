@@ -62,6 +62,7 @@ from faunadb.node.cluster.write_permit import (
 )
 from faunadb.node.freeing import free_later
 from faunadb.node.leader.index_builder import StepParts
+from faunadb.node.leader.precedence import Precedence
 from faunadb.node.leader.proposals import PROPOSALS_PENDING_MAX, Proposals, Share
 from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
@@ -157,6 +158,7 @@ class Leader:
         self._disk_admission = disk_admission
         self.proposals = Proposals(core, run_queue, disk_admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
+        self._precedence = Precedence()
         self._step_parts = StepParts(tip, clock, memory.backlog)
         # Each tenant's work that waits for the worker number, or for the staged transaction.
         self._held: list[tuple[TenantPath, Work]] = []
@@ -220,6 +222,7 @@ class Leader:
             is_pinned = write.query.attempt == 1  # A resent one needs a log entry (safety rule 5).
             attempt = Attempt(write, attempts_left, now_s, is_pinned, is_on_loop=True)
             outcome.done = partial(self._on_paused_result, attempt)
+            self._precedence.began(write, now_s)
         elif not isinstance(outcome, Evaluated):
             self._on_failure(write, outcome, attempts_left, conflict)
         elif self.reservations.is_active and self.reservations.hold(
@@ -244,6 +247,7 @@ class Leader:
             if conflict is None:
                 ts = self.timestamps.issue(self._cluster_clock.now_us())
                 done = partial(self._on_worker_result, attempt)
+                self._precedence.began(write, attempt.started_s)
                 self._tip.evaluate_in_worker(write.query, ts, write.deadline_s, done)
             else:
                 self.reservations.request(attempt, conflict)
@@ -334,6 +338,8 @@ class Leader:
         transaction = kind(*fields, audit, effects.loaded)
         index = self.proposals.add(transaction, cost, write, response, share)
         self._tip.add(index, transaction)
+        if query.kind.yields_to_writes:
+            self._precedence.proposed(write, effects, index)
         if sealed and effects.quotas:
             self._tip.claim_quotas(index, effects)
 
@@ -442,6 +448,17 @@ class Leader:
         for write, error in decided.refused:
             write.done(error)
 
+    def resume_steps(self) -> None:
+        """Let the build steps that wait for long writes check again."""
+        for resume in self._precedence.take_waiting():
+            self._run_queue.defer(resume)
+
+    def _end_attempt(self, write: Call) -> None:
+        self.reservations.release(write)
+        if not write.query.kind.yields_to_writes:
+            self._precedence.ended(write)
+            self.resume_steps()
+
     @property
     def is_open(self) -> bool:
         """Whether client writes are enabled at the end of the log (safety rule 26)."""
@@ -500,7 +517,7 @@ class Leader:
             each.write.done(NotLeader())
         held = self._held
         self._held = []
-        for _, resume in held:
+        for resume in (*[resume for _, resume in held], *self._precedence.take_waiting()):
             resume()
 
     # -------------------------------------------------------------- writes that have paused
@@ -510,7 +527,7 @@ class Leader:
             self._hold(attempt.write, partial(self._on_paused_result, attempt, outcome))
             return
         write = attempt.write
-        self.reservations.release(write)
+        self._end_attempt(write)
         if self._resigned:
             self.write([write])
         elif self._core.transferring_to:
@@ -636,6 +653,7 @@ class Leader:
             is_pinned=attempt.is_pinned,
             after_conflict=True,
         )
+        self._precedence.began(write, self._clock.monotonic_s())
         self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))
 
     def _on_worker_result(
@@ -645,16 +663,24 @@ class Leader:
             self._hold(attempt.write, partial(self._on_worker_result, attempt, outcome))
             return
         write = attempt.write
-        self.reservations.release(write)
+        self._end_attempt(write)
         if self._resigned:
             write.done(NotLeader())
         elif not isinstance(outcome, Evaluated):
             write.done(outcome)
         elif self._clock.monotonic_s() >= write.deadline_s:
             write.done(DeadlineExceeded("The deadline passed before the query finished."))
-        else:
+        elif not self._holds_step(attempt, outcome):
             self._validate(attempt, outcome)
         self.advance_reservations()
+
+    def _holds_step(self, attempt: Attempt, outcome: Evaluated) -> bool:
+        """Return whether the result is that of a build step, which now waits for a long write."""
+        write = attempt.write
+        resume = partial(self._on_worker_result, attempt, outcome)
+        return write.query.kind.yields_to_writes and self._precedence.holds(
+            write, outcome.effects, self._clock.monotonic_s(), resume
+        )
 
     def _validate(self, attempt: Attempt, outcome: Evaluated) -> None:
         """Propose the result of a long write, or make another attempt if it has a conflict."""
@@ -690,11 +716,15 @@ class Leader:
     def _repeat_or_fail(self, attempt: Attempt, conflict: Conflict, now_us: int | None) -> None:
         write = attempt.write
         attempts_left = attempt.attempts_left
-        if self.reservations.blocks(write, conflict.evaluated, conflict.ts):
+        evaluated = conflict.evaluated
+        is_excused = self._precedence.excuses(
+            write, evaluated.effects, is_in_window=self._tip.is_in_window(evaluated)
+        )
+        if is_excused or self.reservations.blocks(write, evaluated, conflict.ts):
             self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)
-        elif self._tip.expired(conflict.evaluated, conflict.ts):
+        elif self._tip.expired(evaluated, conflict.ts):
             write.done(Contended(EXPIRED))
         else:
             write.done(Contended(CONTENDED.format(retries=write.query.attempts_max - 1)))

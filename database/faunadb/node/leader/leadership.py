@@ -270,6 +270,7 @@ class Leadership(LeaderRole, Proposer):
         if self.leader is not None:
             self.leader.proposals.expire(self._clock.monotonic_s())
             self.leader.advance_reservations(expire=True)
+            self.leader.resume_steps()
             self._remove_expired()
             if self._watch is not None:
                 self._watch.tick()
@@ -279,6 +280,12 @@ class Leadership(LeaderRole, Proposer):
     def index_survey(self) -> Survey:
         """The latest survey of all indexes. It is empty on a follower."""
         return Survey() if self._watch is None else self._watch.survey
+
+    @property
+    def indexes_waiting_for_space(self) -> int:
+        """The builds and the checks that wait so that writes keep their disk space."""
+        survey = self.index_survey
+        return survey.waiting + (0 if self._disk_admission.has_spare_space() else survey.unchecked)
 
     def begin_read_round(self) -> ReadRequested | None:
         """Return the request for a ReadIndex round, or None if no response waits for one."""

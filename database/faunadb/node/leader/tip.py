@@ -239,6 +239,10 @@ class LeaderTip:
             and not window.conflicts(effects.reads, base)
         )
 
+    def is_in_window(self, evaluated: Evaluated) -> bool:
+        """Return whether all writes since the evaluation are still known."""
+        return self._overlay.window.covers(evaluated.effects.base_index)
+
     def without_overwritten(self, step: Evaluated) -> Evaluated:
         """Drop the entries of a valid build step that writes have replaced (safety rule 13)."""
         effects = step.effects

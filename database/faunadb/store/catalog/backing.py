@@ -14,12 +14,12 @@ from faunadb.model.schema import (
     SystemCollection,
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
-from faunadb.store.catalog.definitions import bump_schema_version, stored_collection
-from faunadb.store.catalog.index_builds import end_build
+from faunadb.store.catalog.definitions import bump_schema_version, free_index_id, stored_collection
+from faunadb.store.catalog.index_builds import BuildPosition, end_build, save_build_position
 from faunadb.store.indexes.entries import OUTDATED, Entry
 from faunadb.store.indexes.reuse import Backing, backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.schema import BACKING, STAGED, collection_definition
+from faunadb.store.schema import BACKING, STAGED, collection_definition, new_backing
 from faunadb.store.writes.buffer import Buffer
 
 REASON_CHARACTERS_MAX = 1000
@@ -54,6 +54,17 @@ def finish_build(
     update_backing(buffer, coll, index, result)
     end_build(buffer, buffer.scope, index)
     return status
+
+
+def rebuild(buffer: Buffer, coll: int, index: IndexDefinition, builder: int) -> None:
+    """Replace the backing index with a new one, and queue its build."""
+    number = free_index_id(buffer, ())
+
+    def renewed(item: Backing) -> Backing:
+        return new_backing(item["shape"], index, number, IndexStatus.BUILDING, builder)
+
+    replace_backing(buffer, coll, index.id, renewed)
+    save_build_position(buffer, number, BuildPosition())
 
 
 def retire(buffer: Buffer, coll: int, index: IndexDefinition) -> IndexStatus:

@@ -13,6 +13,7 @@ key from a step that has been written since the step's base. The remaining entri
 
 Totals cannot be repeated or dropped. Writes add their increments from the moment at which the
 aggregates are declared, so the steps add each document as it was at that moment, exactly once.
+A build that waits for disk space keeps no history, so it may then have to begin again.
 
 The build of a unique constraint ends with steps that search it for duplicates (`duplicates.py`).
 Neither their result nor their failure can fail the build.
@@ -25,9 +26,11 @@ import msgspec
 
 from faunadb.errors import QueryError, Unindexable
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, IndexStatus, Schema
+from faunadb.model.values import Fields
 from faunadb.store.catalog.backing import (
     finish_build,
     owners_of,
+    rebuild,
     retire,
     unindexable_reason,
     update_backing,
@@ -44,6 +47,7 @@ from faunadb.store.catalog.index_builds import (
     save_build_position,
 )
 from faunadb.store.documents import decode_document
+from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.indexes.entries import Compute, IndexContext
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.row_blocks import ByteCounter
@@ -94,11 +98,33 @@ def backfill_step(
     if found[1].is_outdated:
         return retire(buffer, found[0].id, found[1])
     if step.lacks_space or found[1].failure:
-        reason = WAITS_FOR_SPACE if step.lacks_space else None
-        update_backing(buffer, found[0].id, step.index, {"reason": reason})
+        if step.lacks_space:
+            _wait_for_space(buffer, schema, step.index)
+        else:
+            _resume(buffer, found[0].id, found[1])
         return IndexStatus.BUILDING
     is_unique = find_constraint(schema.collections.values(), step.index) is not None
     return _index_batch(buffer, compute, *found, limits, is_unique=is_unique)
+
+
+def _wait_for_space(buffer: Buffer, schema: Schema, number: int) -> None:
+    """Record that a build waits, and so do the builds of totals that are queued behind it.
+
+    Totals lose their `builder` and are therefore checked, because 0.6.0 would continue their build.
+    """
+    for coll in schema.collections.values():
+        for index in (*coll.backing_indexes, *(coll.staged.backing_indexes if coll.staged else ())):
+            if index.status is IndexStatus.BUILDING and (index.id == number or index.is_aggregate):
+                builder = None if index.is_aggregate else index.builder or None
+                changes: Fields = {"reason": WAITS_FOR_SPACE, "builder": builder}
+                update_backing(buffer, coll.id, index.id, changes)
+
+
+def _resume(buffer: Buffer, coll: int, index: IndexDefinition) -> None:
+    if index.is_aggregate and index.since_us < buffer.ts - HISTORY_MIN_US:
+        rebuild(buffer, coll, index, index.builder)
+    else:
+        update_backing(buffer, coll, index.id, {"reason": None})
 
 
 def _building(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexDefinition] | None:
@@ -141,7 +167,7 @@ def _index_batch(
     position = build_position(buffer, index.id)
     context = IndexContext(buffer.scope, coll, compute, buffer.ts)
     try:
-        place, count = write_entries(buffer, context, index, position.place, limits)
+        place, count = _write_entries(buffer, context, index, position.place, limits)
     except DocumentFails as error:
         return finish_build(buffer, coll.id, index.id, str(error))
     if place is None and not is_unique:
@@ -155,7 +181,7 @@ def _index_batch(
     return IndexStatus.BUILDING
 
 
-def write_entries(
+def _write_entries(
     buffer: Buffer, context: IndexContext, index: IndexDefinition, first: int, limits: StepLimits
 ) -> tuple[int | None, int]:
     """Write the entries or totals of the documents of one step, from the ID `first` on.

@@ -18,7 +18,7 @@ import msgspec
 from faunadb.model.schema import INDEX_MIN, ROOT
 from faunadb.model.values import Fields
 from faunadb.store.catalog.databases import path_numbers
-from faunadb.store.horizon import INTERNAL
+from faunadb.store.horizon import HISTORY_MIN_US, INTERNAL
 from faunadb.store.indexes.entries import Entry
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
@@ -64,7 +64,10 @@ class SearchPosition(msgspec.Struct, frozen=True):
 
 
 class CheckPosition(msgspec.Struct, frozen=True):
-    """The progress of a check. It continues at the document ID `place` or the prefix `entry`."""
+    """The progress of a check. It continues at the document ID `place` or the prefix `entry`.
+
+    `digest` has the sums of the hashes so far. A repair without one examines all documents.
+    """
 
     phase: Literal["documents", "entries", "rewrite", "sweep"] = "documents"
     place: int = 0
@@ -72,9 +75,8 @@ class CheckPosition(msgspec.Struct, frozen=True):
     digest: bytes = b""
 
     @property
-    def total(self) -> int:
-        """The sum of the hashes so far."""
-        return int.from_bytes(self.digest)
+    def is_comparing(self) -> bool:
+        return self.phase in ("documents", "entries")
 
 
 class BuildPosition(msgspec.Struct, frozen=True):
@@ -126,6 +128,12 @@ def build_position(buffer: Buffer, index: int) -> BuildPosition:
 def is_queued(buffer: Buffer, index: int) -> bool:
     """Return whether the queue has a build of `index`, which may have been dropped since."""
     return buffer.visible(_build_prefix(buffer.scope, index)) is not None
+
+
+def is_check_idle(reader: Reader, database: int, index: int, ts: int) -> bool:
+    """Return whether the check of `index` has made no step since `HISTORY_MIN_US` before `ts`."""
+    found = mvcc.newest(reader, _build_prefix(database, index | CHECK), keys.TS_MAX)
+    return found is None or found.deleted or (found.ts or 0) < ts - HISTORY_MIN_US
 
 
 def queued_builds(reader: Reader, database: int) -> Iterator[tuple[int, BuildPosition]]:

@@ -11,9 +11,11 @@ the leader lacks because a page of its state is stale. A deleted document could 
 
 Note: an index entry carries the TTL of its document, so both expire by the same rule. The
 build of aggregates and the check of an index read a fixed time, whose versions are kept for them.
+Neither keeps any while it waits for disk space, nor does a check that is idle for another reason.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -27,6 +29,7 @@ from faunadb.model.schema import (
     SystemCollection,
 )
 from faunadb.store.catalog.databases import deleted_at, path_prefixes
+from faunadb.store.catalog.index_builds import is_check_idle
 from faunadb.store.catalog.loads import is_loading, load_prefixes
 from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_horizon
 from faunadb.store.keyspace import keys, mvcc
@@ -272,7 +275,9 @@ class RemovalPlanner:
         if owner is not None:
             horizon = collection_horizon(owner, oldest_query_us)
             everything = False
-            horizon = min([horizon, *_held_times(owner, is_index=key.startswith(keys.INDEXES))])
+            is_idle = partial(is_check_idle, reader, scope, ts=oldest_query_us)
+            held = _held_times(owner, is_idle, is_index=key.startswith(keys.INDEXES))
+            horizon = min([horizon, *held])
         elif number < USER_COLLECTION_MIN:  # A system collection and its index share one ID.
             horizon = system_horizon(number, oldest_query_us)
             everything = False
@@ -290,12 +295,15 @@ class RemovalPlanner:
         return collections.get(number)
 
 
-def _held_times(coll: CollectionDefinition, *, is_index: bool) -> Iterator[int]:
+def _held_times(
+    coll: CollectionDefinition, is_idle: Callable[[int], bool], *, is_index: bool
+) -> Iterator[int]:
     """Yield the times at which running builds and checks read the documents, or the entries."""
     for index in (*coll.backing_indexes, *(coll.staged.backing_indexes if coll.staged else ())):
-        if index.checked_at_us and index.needs_check:
+        if index.checked_at_us and index.needs_check and not is_idle(index.id):
             yield index.checked_at_us
-        if index.is_aggregate and index.status is IndexStatus.BUILDING and not is_index:
+        is_advancing = index.status is IndexStatus.BUILDING and not index.failure
+        if index.is_aggregate and is_advancing and not is_index:
             yield index.since_us
 
 

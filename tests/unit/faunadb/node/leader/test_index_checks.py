@@ -18,9 +18,9 @@ from faunadb.node.member import TICK_S
 from faunadb.store.catalog import definitions, index_backfill, index_check, writer
 from faunadb.store.history import mvcc_gc
 from faunadb.store.indexes import entries
-from faunadb.store.keyspace import keys
+from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import SchemaCache
-from support.effort import seeds
+from support.effort import by_effort, seeds
 from support.node import Cluster
 from support.node.cluster import query
 from support.node.helpers import run_workers, value
@@ -36,6 +36,7 @@ COLLECTION = """Collection.create({ name: "T",
     search: { text: [{ field: ".word" }] } } }).name"""
 FILL = """Set.sequence(0, 40).forEach(i => T.create({ id: i, n: i % 4, code: i, tags: [i, "a"],
   at: TransactionTime(), ttl: if (i % 5 == 0) Time("2999-01-01T00:00:00Z") else null }))"""
+HALF_HOUR_US = 30 * 60 * 1_000_000
 
 
 @pytest.fixture(autouse=True)
@@ -240,18 +241,160 @@ def test_repaired_index_gives_no_wrong_answer_about_the_past():
     assert 10 == leader.data(f"at (Time('{before}')) {{ T.byKey(1).count() }}")
 
 
-def test_history_is_kept_for_a_running_check():
-    leader = filled()
+def live_entries(leader):
+    """Return the newest version of each entry of all indexes, if it is no deletion."""
+    newest = {key[: -keys.SUFFIX_BYTES]: raw for key, raw in reversed(index_pairs(leader))}
+    return {prefix: raw for prefix, raw in newest.items() if raw != mvcc.DELETED}
+
+
+PLAIN = """Collection.create({ name: "T", computed_fields: { word: { body: "t => t.text" } },
+  indexes: { byWord: { terms: [{ field: ".word" }] }, search: { text: [{ field: ".word" }] },
+    sorted: { terms: [{ field: ".n" }], values: [{ field: ".word" }] } } }).name"""
+
+
+@pytest.mark.parametrize("seed", seeds(1, 6, 60))
+def test_repair_writes_exactly_the_entries_that_differ_from_a_right_index(monkeypatch, seed):
+    rng = random.Random(seed)
+    monkeypatch.setattr(index_check, "_GROUPS", rng.choice([2, 61]))
+    texts = [f"common word{rng.randrange(12)}" for _ in range(25)]
+    faults = {text: rng.choice([None, "common other"]) for text in rng.sample(texts, 2)}
+    leaders = []
+    for fault in (lambda text: text, lambda text: faults.get(text, text)):
+        leaders.append(leader := Cluster().elect())
+        with earlier_release(fault):
+            leader.data(PLAIN)
+            for number, text in enumerate(texts):
+                leader.data(f"T.create({{ id: {number}, n: {number % 3}, text: '{text}' }}).id")
+    right, wrong = map(live_entries, leaders)
+    before = index_pairs(leader)
+
+    checked(leader)
+
+    assert right == live_entries(leader)
+    written = [key[: -keys.SUFFIX_BYTES] for key, _ in {*index_pairs(leader)} - {*before}]
+    assert sorted({prefix for prefix, _ in right.items() ^ wrong.items()}) == sorted(written)
+
+
+def take_steps(leader, count):
     leader.workers.holds_builds = True
     survey(leader)
-    leader.workers.evaluate()()
-    leader.cluster.tick(2)
+    for _ in range(count):
+        while not leader.workers.jobs:
+            leader.cluster.tick()
+        leader.workers.evaluate()()
+        leader.cluster.tick(2)
+
+
+def removable_versions(leader, after_us):
+    """Return the number of versions of documents that a sweep removes after that time."""
     leader.state.flush()
+    planner = mvcc_gc.RemovalPlanner(SchemaCache().at)
     with leader.kv.read() as reader:
-        schema = leader.state.schemas.at(reader, 0, keys.TS_MAX)
-    (coll,) = (one for one in schema.collections.values() if one.name == "T")
-    (checked,) = {one.checked_at_us for one in coll.backing_indexes} - {0}
-    assert [checked] == list(mvcc_gc._held_times(coll, is_index=True))
+        commands = [planner.next(reader, leader.state.last_ts + after_us) for _ in range(60)]
+    versions = [key for command in filter(None, commands) for key in command.versions]
+    return sum(key[:1] == keys.DOCUMENTS and keys.key_owner(key)[1] > 999 for key in versions)
+
+
+def pass_time(leader, minutes):
+    leader.cluster.now_s += 60 * minutes
+    leader.cluster.tick(5)
+
+
+def test_history_is_kept_for_a_check_that_advances():
+    leader = filled()
+    take_steps(leader, 1)
+    leader.data("T(39).update({ other: 1 }).id")
+    for _ in range(3):
+        pass_time(leader, 10)
+        take_steps(leader, 2)
+
+    assert 0 == removable_versions(leader, 0)
+    assert 1 == removable_versions(leader, HALF_HOUR_US)
+
+
+@pytest.mark.parametrize("steps", by_effort([1], [1, 4, 7, 18, 40, 54]))
+def test_check_without_spare_space_writes_nothing_keeps_no_history_and_ends_later(steps):
+    leader = filled(off_by_one)
+    take_steps(leader, steps)
+    leader.snapshots.has_spare = leader.workers.holds_builds = False
+    run_workers(leader)
+    survey(leader)  # A new build of the totals records that it waits.
+    leader.data("T(39).update({ n: 1 }).id")
+    last_ts = leader.state.last_ts
+
+    assert survey(leader).unchecked
+
+    assert last_ts == leader.state.last_ts
+    assert survey(leader).unchecked <= leader.member.leadership.indexes_waiting_for_space
+    assert 1 == removable_versions(leader, HALF_HOUR_US)
+    pass_time(leader, 30)
+    leader.cluster.tick(300)
+    leader.snapshots.has_spare = True
+    leader.cluster.tick(110)
+    checked(leader)
+    assert_answers(leader, {one: one % 4 for one in range(40)} | {39: 1})
+
+
+def test_build_of_totals_that_waits_for_space_keeps_no_history_and_begins_again(monkeypatch):
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 2)
+    leader = Cluster().elect()
+    leader.data("Collection.create({ name: 'T' }).name")
+    leader.data("Set.sequence(0, 10).forEach(id => T.create({ id: id, k: 0, n: 1 }))")
+    leader.snapshots.has_spare = False
+    index = "{ terms: [{ field: '.k' }], aggregates: [{ kind: 'sum', field: '.n' }] }"
+    leader.data(f"T.definition.update({{ indexes: {{ byK: {index} }} }}).name")
+    leader.cluster.tick(30)
+    leader.data("T(9).update({ n: 5 }).id")
+
+    assert 1 == removable_versions(leader, HALF_HOUR_US)
+
+    pass_time(leader, 30)
+    leader.cluster.tick(300)
+    monkeypatch.setattr(leadership, "CHECKS_FEATURE_LEVEL", 99)
+    leader.snapshots.has_spare = True
+    leader.cluster.tick(150)
+    assert (0, 1) == ((found := survey(leader)).waiting, found.unchecked)
+    assert 14 == leader.data("T.byK(0).sum(.n)")
+
+
+def test_check_that_has_lost_its_history_begins_again():
+    """The only wrong document is invisible at the time of the check once its history is gone."""
+    leader = Cluster().elect()
+    with earlier_release(lambda text: None if text == "lost" else text):
+        leader.data(PLAIN.replace('byWord: { terms: [{ field: ".word" }] }, ', ""))
+        leader.data("Set.sequence(0, 20).forEach(id => T.create({ id: id, text: 'some' }))")
+        leader.data("T.create({ id: 30, text: 'lost' }).id")
+    take_steps(leader, 1)
+    leader.snapshots.has_spare = False
+    run_workers(leader)
+    with earlier_release(lambda _: None):
+        leader.data("T(30).update({ other: 1 }).id")
+    pass_time(leader, 30)
+    leader.cluster.tick(300)
+    assert 0 == removable_versions(leader, 0), "the sweep has run"
+
+    leader.snapshots.has_spare = True
+    leader.workers.holds_builds = False
+    checked(leader)
+
+    assert 1 == leader.data("T.search('lost').count()")
+
+
+@pytest.mark.parametrize("phase", ["documents", "entries", "rewrite", "sweep"])
+def test_check_continues_from_a_position_with_a_single_sum(monkeypatch, phase):
+    """Version 0.6.0 has stored such positions."""
+    is_comparing = phase in {"documents", "entries"}
+    position = index_check.CheckPosition(phase, digest=bytes(16 * is_comparing))
+    leader = filled(lambda value: value if phase == "sweep" else off_by_one(value))
+    with monkeypatch.context() as patch:
+        patch.setattr(index_check._Check, "_continue", lambda *_: position)
+        take_steps(leader, 2)
+    leader.workers.holds_builds = False
+    run_workers(leader)
+
+    checked(leader)
+
+    assert_answers(leader, {one: one % 4 for one in range(40)})
 
 
 WITH_REFERENCE = "T.create({ id: 70, n: 1, org: Org.create({ name: 'acme' }) }).id"
