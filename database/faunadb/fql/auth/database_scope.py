@@ -97,6 +97,8 @@ def _verify_secret(view: View, claim: SecretClaim) -> Document:
     if not isinstance(stored, bytes) or not hmac.compare_digest(stored, claim.digest):
         raise unauthorized()
     assert document is not None
+    if document.ttl is None and document.data.get("ttl") is not None:
+        raise unauthorized()  # 0.5.0 has stored `TransactionTime()` without an expiry.
     return document
 
 

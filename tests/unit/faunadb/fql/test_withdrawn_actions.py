@@ -4,6 +4,7 @@ from itertools import product
 
 import pytest
 
+from faunadb.fql.catalog import system_collections
 from support.fql.engine_store import EngineStore
 
 CLERK = "@role/clerk"
@@ -86,3 +87,20 @@ def test_transaction_time_is_refused_as_an_expiry(create):
         [failure] = response["data"]["constraint_failures"]
         assert "`Time.now()`" in failure["message"]
     assert store.data(f"{name}(1).ttl == {expiry(1)}") is True
+
+
+@pytest.mark.parametrize(
+    "create",
+    ["Key.create({ role: 'server', ttl: TTL })",
+     "Token.create({ document: Draft.create({}), ttl: TTL })"],
+)  # fmt: skip
+def test_secret_that_was_stored_with_the_transaction_time_has_expired(monkeypatch, create):
+    store = store_with("[]")
+    monkeypatch.setattr(system_collections, "ttl_failures", lambda _: [])  # as in 0.5.0
+
+    secrets = [
+        store.data(f"{create.replace('TTL', ttl)}.secret")
+        for ttl in ("TransactionTime()", "null", expiry(1))
+    ]
+
+    assert [401, 200, 200] == [store.query("1", secret)["status"] for secret in secrets]
