@@ -19,7 +19,7 @@ import click
 
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.options import Duration, admin_tls_option
-from faunadb.cli.output import json_only_option
+from faunadb.cli.output import echo, json_only_option
 from faunadb.model.role import LEASE_S_MAX, LEASE_S_MIN
 from faunadb.model.times import format_micros
 from faunadb.net.tls import client_context, sibling_address
@@ -244,7 +244,7 @@ def _repeat_while_pending(send: Callable[..., Any]) -> Any:
     shown = ""
     while "error" in (response := send(expected_errors=("promotion_pending", "fencing_pending"))):
         if (message := response["error"]["message"]) != shown:
-            click.echo(f"Waiting: {(shown := message)}", err=True)
+            echo(f"Waiting: {(shown := message)}", err=True)
     return response
 
 

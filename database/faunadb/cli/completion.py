@@ -6,6 +6,7 @@ import click
 from click.shell_completion import BashComplete, FishComplete, ShellComplete, ZshComplete
 
 from faunadb.cli.groups import examples
+from faunadb.cli.output import echo
 
 SCRIPTS = {"bash": BashComplete, "zsh": ZshComplete, "fish": FishComplete}
 VARIABLE = "_FAUNADB_COMPLETE"  # Click derives this name from the program's.
@@ -30,7 +31,7 @@ def completion_examples(program: str) -> str:
 @click.pass_context
 def completion(context: click.Context, shell: str) -> None:
     """Print a script that makes the Tab key complete commands and options."""
-    click.echo(SCRIPTS[shell](context.find_root().command, {}, "faunadb", VARIABLE).source())
+    echo(SCRIPTS[shell](context.find_root().command, {}, "faunadb", VARIABLE).source())
 
 
 def kubectl_completions(commands: click.Command, words: Sequence[str]) -> Iterator[str]:

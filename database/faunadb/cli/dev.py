@@ -8,7 +8,7 @@ import click
 import uvloop
 
 from faunadb.cli.options import cluster_id_option
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 from faunadb.cli.program import run_program
 from faunadb.cli.serve import (
     ADDRESS,
@@ -102,9 +102,9 @@ def dev(
 
     def on_ready(endpoint: str) -> None:
         if demo:
-            click.echo(load_demo(endpoint, secret))
+            echo(load_demo(endpoint, secret))
         if settings.has_console:
-            click.echo(f"The console is at {endpoint}/console/")
+            echo(f"The console is at {endpoint}/console/")
 
     if members == 1:
         run_program(lambda: uvloop.run(run_dev(settings, secret, on_ready)))

@@ -32,10 +32,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-import click
 import msgspec
 
 from faunadb.cli.dev_ca import OPERATOR, write_dev_ca
+from faunadb.cli.output import echo
 from faunadb.disk.identity import NAME as IDENTITY_NAME
 from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import client_context, split_name, with_port
@@ -282,7 +282,7 @@ def _leader_status(statuses: list[Status]) -> Status | None:
 
 
 def _report(text: str) -> None:
-    click.echo(f"{time.strftime('%H:%M:%S')} {text}")
+    echo(f"{time.strftime('%H:%M:%S')} {text}")
 
 
 def run_dev_cluster(
@@ -291,7 +291,7 @@ def run_dev_cluster(
     """Run `count` members until SIGTERM or SIGINT. `on_ready` gets the first member's URL."""
     members = [_Member(settings) for settings in member_settings(base, count)]
     if warning := exposure_warning(base, secret):
-        click.echo(warning, err=True)
+        echo(warning, err=True)
     with _locked(base.data_dir):
         _check_ports(members)
         _write_files(base, members, secret)
@@ -312,15 +312,15 @@ async def _supervise(
     tls = client_context(directory / "tls" / OPERATOR)
     try:
         async with contextlib.aclosing(AdminClient(lambda: tls)) as client:
-            click.echo(f"Starting {len(members)} members. Their logs are in {directory}.")
+            echo(f"Starting {len(members)} members. Their logs are in {directory}.")
             for member in members:
                 member.start()
             supervisor = _Supervisor(members, client)
             await supervisor.form()
             endpoint = members[0].endpoint
             await asyncio.to_thread(on_ready, endpoint)
-            click.echo(supervisor.describe())
-            click.echo(
+            echo(supervisor.describe())
+            echo(
                 f"faunadb dev is ready after {time.monotonic() - started_s:.2f} s: "
                 f"{endpoint}  data in {directory}"
             )

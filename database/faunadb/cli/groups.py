@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from faunadb.cli.output import escape
+
 HELP_SETTINGS = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 SIMILARITY_MIN = 0.7  # of two words, from 0 to 1
 SUGGESTIONS_MAX = 4
@@ -58,6 +60,13 @@ class Group(click.Group):
             except UnicodeEncodeError:  # The message omits the value, which may be a secret.
                 raise click.UsageError("the arguments must be valid UTF-8", ctx) from None
         return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except click.ClickException as error:  # It may quote a server's response or a user's file.
+            error.message = escape(error.message)  # type: ignore[misc]
+            raise
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

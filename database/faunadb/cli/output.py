@@ -3,6 +3,7 @@
 import functools
 import json
 import math
+import re
 import sys
 import time
 from collections.abc import Callable, Container, Sequence
@@ -15,6 +16,10 @@ lazy import tabulate
 LIVE_INTERVAL_S = 0.1
 LOG_INTERVAL_S = 5.0
 _JSON_STREAM = "json_stream"  # the key in `click.Context.meta` of the real standard output
+# Control characters except tab and newline, marks that reorder text, and lone surrogates.
+_UNSAFE = re.compile(
+    r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
+)
 
 format_option = click.option(
     "-o",
@@ -48,13 +53,31 @@ def output_option(command: Callable[..., Any]) -> Callable[..., Any]:
     return format_option(with_output)
 
 
+def escape(text: str) -> str:
+    r"""Replace the characters that could control a terminal with escapes such as `\u001b`."""
+    return _UNSAFE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+
+
+def echo(
+    text: str, *, err: bool = False, nl: bool = True, paint: Callable[[str], str] = str
+) -> None:
+    """Print text, which may come from users. `paint` adds colors after it has been escaped."""
+    click.echo(paint(escape(text)), err=err, nl=nl)
+
+
+def erase_line() -> None:
+    """Erase the live line of progress, if standard error is a terminal."""
+    if sys.stderr.isatty():
+        click.echo("\r\x1b[K", nl=False, err=True)
+
+
 def show_result(result: object, *lines: str) -> None:
     """Print `result` if JSON was requested, and otherwise `lines`."""
     context = click.get_current_context(silent=True)
     if context is not None and _JSON_STREAM in context.meta:
         click.echo(json.dumps(result, indent=2), file=context.meta[_JSON_STREAM])
     elif lines:
-        click.echo("\n".join(lines))
+        echo("\n".join(lines))
 
 
 def aligned(
@@ -66,7 +89,7 @@ def aligned(
     ['NAME  SIZE', '日本   007']
     """
     table: str = tabulate.tabulate(
-        rows,
+        [[*map(escape, row)] for row in rows],
         tablefmt=tabulate.simple_separated_format(separator),
         colalign=["right" if column in right else "left" for column in range(len(rows[0]))],
         disable_numparse=True,
@@ -108,9 +131,8 @@ class ProgressLine:
         if is_final or time.monotonic() - self._shown_s >= interval_s:
             self._shown_s = time.monotonic()
             self.close()
-            click.echo(line, nl=is_final or not self._is_live, err=True)
+            echo(line, nl=is_final or not self._is_live, err=True)
 
     def close(self) -> None:
         """Erase the live line."""
-        if self._is_live:
-            click.echo("\r\x1b[K", nl=False, err=True)
+        erase_line()

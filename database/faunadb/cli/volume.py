@@ -9,7 +9,14 @@ import click
 
 from faunadb.cli.admin import call, endpoint_options, leader_status, member_endpoint, print_json
 from faunadb.cli.groups import Group
-from faunadb.cli.output import ProgressLine, json_only_option, output_option, show_result, size_text
+from faunadb.cli.output import (
+    ProgressLine,
+    echo,
+    json_only_option,
+    output_option,
+    show_result,
+    size_text,
+)
 from faunadb.cli.program import run_program
 from faunadb.server.process.exit_codes import fail, finish
 lazy from faunadb.cli import inspect_data
@@ -79,7 +86,7 @@ def _compact_member(member_id: int, connection: dict[str, Any]) -> dict[str, int
         fail(1, "compaction_failed", f"member {member_id} was not compacted: {reason}")
     before = first["state_bytes"]
     after = report["state_bytes"]
-    click.echo(f"member {member_id}: compacted from {size_text(before)} to {size_text(after)}")
+    echo(f"member {member_id}: compacted from {size_text(before)} to {size_text(after)}")
     return {"id": member_id, "bytes_before": before, "bytes_after": after}
 
 

@@ -4,7 +4,6 @@
 """
 
 import os
-import sys
 import threading
 import time
 from typing import Any
@@ -33,6 +32,7 @@ from faunadb.cli.backup.settings import (
     parse_settings,
 )
 from faunadb.cli.backup.verify_archive import Verification
+from faunadb.cli.output import echo
 from faunadb.cli.results import (
     ArchiveVerdict,
     BackupResult,
@@ -130,7 +130,7 @@ def run_list_backups(values: Values) -> None:
         return catalog_json(catalog, folder_sizes(listed), options.cluster)
 
     def print_tables(listing: dict[str, Any]) -> None:
-        sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))
+        echo("\n".join(catalog_lines(listing)))
 
     run_command("list", options, work, finish if options.output == "json" else print_tables)
 

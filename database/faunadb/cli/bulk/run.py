@@ -8,12 +8,11 @@ from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
 
-import click
 import msgspec
 
 from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused, decode_response
 from faunadb.cli.connection import Connection
-from faunadb.cli.output import ProgressLine, show_result
+from faunadb.cli.output import ProgressLine, echo, show_result
 from faunadb.errors import InvalidRequest
 from faunadb.fql.runtime.names import is_identifier
 from faunadb.fql.wire.bulk import (
@@ -59,7 +58,7 @@ def run_bulk(connection: Connection, options: Options) -> None:
         progress = run.begin()
         if progress.examined:
             started = format_micros(progress.started_us)
-            click.echo(f"Resuming the run of {started}: {run.summary(progress)}", err=True)
+            echo(f"Resuming the run of {started}: {run.summary(progress)}", err=True)
         try:
             while progress.next_id is not None:
                 time.sleep(run.pause_s)
@@ -69,7 +68,7 @@ def run_bulk(connection: Connection, options: Options) -> None:
         except KeyboardInterrupt:
             line.close()
             if not options.dry_run:
-                click.echo(f"Interrupted. The finished batches are applied. {run.advice}", err=True)
+                echo(f"Interrupted. The finished batches are applied. {run.advice}", err=True)
             raise
         line.close()
         counts = {"examined": progress.examined, "changed": progress.changed}

@@ -12,7 +12,7 @@ import click
 
 from faunadb.cli.connection import Connection, connection_options
 from faunadb.cli.options import option_group, store_access_options
-from faunadb.cli.output import ProgressLine, output_option, show_result
+from faunadb.cli.output import ProgressLine, echo, output_option, show_result
 lazy from faunadb.backup.stores import cloud_store, object_store
 lazy from faunadb.cli.export.source import ExportSource
 lazy from faunadb.cli.export.writer import write_export
@@ -81,7 +81,7 @@ def run_export(
         progress.close()
     _show_summary(destination, manifests)
     if not no_children and any(each.omitted_databases for each in manifests.values()):
-        click.echo("Warning: Only the root secret can export the disabled databases.", err=True)
+        echo("Warning: Only the root secret can export the disabled databases.", err=True)
 
 
 def _contents(manifest: Manifest) -> dict[str, Any]:
@@ -116,6 +116,6 @@ def _show_summary(destination: str, manifests: dict[str, Manifest]) -> None:
     }
     show_result(result, *lines)
     if omitted:
-        click.echo(f"These child databases were left out: {', '.join(omitted)}.")
+        echo(f"These child databases were left out: {', '.join(omitted)}.")
     if any(each["credentials"] for each in contents.values()):
-        click.echo("The export contains password hashes. Keep it private.")
+        echo("The export contains password hashes. Keep it private.")

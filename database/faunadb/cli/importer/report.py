@@ -2,7 +2,6 @@
 
 import json
 import os
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -14,14 +13,12 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, TextIO
 
-import click
-
 from faunadb.cli.importer.duplicates import Duplicates
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
 from faunadb.cli.importer.sources.contents import DataFile, Source
 from faunadb.cli.importer.sources.splitting import Line
-from faunadb.cli.output import aligned
+from faunadb.cli.output import aligned, echo, erase_line
 from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, NoteKind
 
 REJECTS_SHOWN_MAX = 20
@@ -92,9 +89,8 @@ class RejectsFile:
     def add(self, data: DataFile, line: Line, reason: str) -> None:
         self.count += 1
         if self.count <= REJECTS_SHOWN_MAX:
-            start = "\r\x1b[K" if sys.stderr.isatty() else ""  # over the progress bar
-            text = _printable(f"{data.file.name}:{line.number}: rejected: {reason}")
-            click.echo(start + text, err=True)
+            erase_line()
+            echo(_printable(f"{data.file.name}:{line.number}: rejected: {reason}"), err=True)
         entry = {"file": data.file.name, "line": line.number, "reason": reason}
         entry["text"] = (line.original or line.text).decode(errors="backslashreplace")
         try:

@@ -8,7 +8,7 @@ import msgspec
 
 from faunadb.cli.cluster_client import ClusterClient
 from faunadb.cli.connection import Connection
-from faunadb.cli.output import aligned, show_result
+from faunadb.cli.output import aligned, echo, show_result
 from faunadb.node.activity.models import Activity, RunningQuery, Shape
 
 PATIENCE_S = 10.0
@@ -21,7 +21,7 @@ def report(connection: Connection, action: str, fields: dict[str, object]) -> No
         body = msgspec.json.encode({"action": action, **fields})
         activity = client.post_json("/activity/1", body, Activity)
     if activity.missing_members:
-        click.echo(
+        echo(
             f"warning: the queries of {', '.join(activity.missing_members)} are not covered. A "
             "member does not respond if it is unreachable or stalled.",
             err=True,

@@ -10,7 +10,7 @@ import msgspec
 
 from faunadb.api.endpoints.ansi import colored
 from faunadb.backoff import next_pause_s
-from faunadb.cli.output import ProgressLine, show_result
+from faunadb.cli.output import ProgressLine, echo, show_result
 from faunadb.cli.schema.client import Changes, SchemaChanged, SchemaClient, Staged
 from faunadb.cli.schema.directory import Files, check_targets, read_files, read_schema, write_file
 
@@ -57,9 +57,9 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
     _confirm(losses, is_confirmed=is_confirmed)
     for name in sorted(changed, key=remote.__contains__):  # A new name may differ only in case.
         write_file(directory / name, remote.get(name))
-        click.echo(f"{'Wrote' if name in remote else 'Deleted'} {directory / name}")
+        echo(f"{'Wrote' if name in remote else 'Deleted'} {directory / name}")
     if not changed:
-        click.echo(f"{directory} is up to date." if remote else "The schema is empty.")
+        echo(f"{directory} is up to date." if remote else "The schema is empty.")
     written = [name for name in changed if name in remote]
     show_result({"written": written, "deleted": [name for name in changed if name not in remote]})
 
@@ -70,11 +70,14 @@ def diff(
     files = read_schema(directory)
     style = "textual" if text else "semantic"
     preview = database.preview(files, style)
-    click.echo(colored(preview.diff, style) or "No differences.\n", nl=False)
+    if preview.diff:
+        _show_diff(preview.diff, style)
+    else:
+        echo("No differences.")
     _show_warnings(preview.warnings, shown=preview.diff)
     _list("A push needs confirmation, because it would:", preview.confirmations)
     if preview.staged_schema == "other":
-        click.echo(f"A push would be refused: {_OTHER_IS_STAGED}")
+        echo(f"A push would be refused: {_OTHER_IS_STAGED}")
     _list("A push would build in the background:", preview.builds)
     if fail_on_warnings:
         _reject_warnings(preview)
@@ -96,7 +99,7 @@ def push(
     preview = database.preview(files)
     if preview.staged_schema == "other":
         raise click.ClickException(_OTHER_IS_STAGED)
-    click.echo(colored(preview.diff, "semantic"), nl=False)
+    _show_diff(preview.diff)
     if fail_on_warnings:
         _reject_warnings(preview)
     _confirm(preview.confirmations, is_confirmed=is_confirmed)
@@ -106,7 +109,7 @@ def push(
         show_result({"outcome": "staged", **_changes(preview)})
     elif preview.builds or preview.staged_schema == "same":
         database.update(files, preview.version, staged=True)
-        click.echo("The schema is staged, and will be committed when its indexes are built.")
+        echo("The schema is staged, and will be committed when its indexes are built.")
         staged = _await_push(database, files, preview)
         try:
             _approve(staged, preview, is_confirmed=is_confirmed, fail_on_warnings=fail_on_warnings)
@@ -179,7 +182,7 @@ def _check_duplicates(database: SchemaClient, shown: Changes, *, is_confirmed: b
 
 def status(database: SchemaClient) -> None:
     staged = database.staged()
-    click.echo(colored(staged.diff, "semantic"), nl=False)
+    _show_diff(staged.diff)
     _show_warnings(staged.warnings)
     _list("A commit needs confirmation, because it would:", staged.confirmations)
     _show_status(staged, builds := database.builds())
@@ -198,7 +201,7 @@ def status(database: SchemaClient) -> None:
 
 def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool) -> None:
     shown = _require_staged(database)
-    click.echo(colored(shown.diff, "semantic"), nl=False)
+    _show_diff(shown.diff)
     _show_warnings(shown.warnings)
     _confirm(shown.confirmations, is_confirmed=is_confirmed)
     staged = _await_builds(database) if shown.status == "pending" else shown
@@ -215,7 +218,7 @@ def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool
 def abandon(database: SchemaClient) -> None:
     staged = _require_staged(database)
     database.abandon(staged.version)
-    click.echo(colored(staged.diff, "semantic"), nl=False)
+    _show_diff(staged.diff)
     text = "The staged schema was abandoned. The active schema is unchanged."
     show_result({"outcome": "abandoned", **_changes(staged)}, text)
 
@@ -233,7 +236,7 @@ def _show_warnings(warnings: Sequence[str], *, shown: str = "") -> None:
     """Print the warnings that are not part of the text `shown`, such as a semantic diff."""
     for warning in warnings:
         if warning not in shown:
-            click.echo(f"warning: {warning}")
+            echo(f"warning: {warning}")
 
 
 def _reject_warnings(source: Changes) -> None:
@@ -254,11 +257,11 @@ def _require_staged(database: SchemaClient) -> Staged:
 
 def _show_status(staged: Staged, builds: Sequence[str]) -> None:
     if staged.status == "none":
-        click.echo("No schema is staged.")
+        echo("No schema is staged.")
     else:
-        click.echo(f"Staged schema: {staged.status}. {_NEXT_STEPS[staged.status]}")
+        echo(f"Staged schema: {staged.status}. {_NEXT_STEPS[staged.status]}")
     if staged.status == "failed":
-        click.echo(staged.pending_summary, nl=False)
+        echo(staged.pending_summary, nl=False)
     _list("Index builds:", builds)
     _list(_DUPLICATES, [*map(str, staged.duplicates)])
 
@@ -293,7 +296,7 @@ def _await(database: SchemaClient, is_pending: Callable[[], bool], advice: str) 
 
 def _list(title: str, items: Sequence[str], *, err: bool = False) -> None:
     if items:
-        click.echo("\n".join([title, *(f"  - {item}" for item in items)]), err=err)
+        echo("\n".join([title, *(f"  - {item}" for item in items)]), err=err)
 
 
 def _confirm(losses: Sequence[str], *, is_confirmed: bool) -> None:
@@ -305,3 +308,7 @@ def _confirm(losses: Sequence[str], *, is_confirmed: bool) -> None:
         raise click.ClickException("nothing was changed. To confirm, run the command with --yes.")
     if not click.confirm("Continue?", err=True):
         raise click.ClickException("nothing was changed.")
+
+
+def _show_diff(text: str, style: str = "semantic") -> None:
+    echo(text.replace("\r\n", "\n"), nl=False, paint=lambda escaped: colored(escaped, style))

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from faunadb.cli.output import show_result
+from faunadb.cli.output import echo, show_result
 from faunadb.cli.schema.actions import DIFFERENT
 from faunadb.cli.schema.directory import Files, read_file, read_files, read_schema, write_file
 from faunadb.fql.codegen.interface import NOTICE, Interface, describe
@@ -24,18 +24,18 @@ def generate(
         raise click.UsageError("--typescript and --python must name different files.")
     interface = _read_interface(directory, typecheck=typecheck)
     for warning in interface.warnings:
-        click.echo(warning, err=True)
+        echo(warning, err=True)
     targets = ((typescript, render_typescript), (python, render_python))
     texts = {path: render(interface) for path, render in targets if path is not None}
     stale = [path for path, text in texts.items() if _generated_text(path) != text]
     for path, text in texts.items():
         if path not in stale:
-            click.echo(f"{path} is up to date.")
+            echo(f"{path} is up to date.")
         elif check:
-            click.echo(f"{path} is stale. Run this command without --check.", err=True)
+            echo(f"{path} is stale. Run this command without --check.", err=True)
         else:
             write_file(path, text)
-            click.echo(f"Wrote {path}")
+            echo(f"Wrote {path}")
     show_result({"stale" if check else "written": [str(path) for path in stale]})
     if check and stale:
         sys.exit(DIFFERENT)
@@ -48,7 +48,7 @@ def _read_interface(directory: Path, *, typecheck: bool) -> Interface:
         if declares_queries(text):
             query_files[name] = text
         else:
-            click.echo(f"Skipped {name}, which declares no `query NAME(...) {{ ... }}`.", err=True)
+            echo(f"Skipped {name}, which declares no `query NAME(...) {{ ... }}`.", err=True)
     try:
         return describe(_unix_lines(schema_files), _unix_lines(query_files), typecheck=typecheck)
     except InvalidSchemaFiles as error:

@@ -6,7 +6,7 @@
     script       finds the ends of queries, with the real parser
     describe     lists and describes the definitions of the schema
     table        lays out results as tables
-    display      colors, and the escaping of text from the server
+    display      colors
 
 Note: `faunadb serve` imports `command`, so that imports the other modules only when it runs.
 """

@@ -14,7 +14,7 @@ from typing import Any
 from prompt_toolkit.completion import CompleteEvent, Completer, Completion
 from prompt_toolkit.document import Document
 
-from faunadb.cli.shell.display import escape
+from faunadb.cli.output import escape
 from faunadb.cli.shell.script import is_command
 from faunadb.cli.shell.session import COMMANDS
 from faunadb.fql.schema_api.environment import environment

@@ -1,4 +1,4 @@
-"""Colors for FQL and JSON, and the escaping of text that must not control the terminal."""
+"""Colors for FQL and JSON."""
 
 import os
 import re
@@ -8,13 +8,10 @@ from collections.abc import Iterator
 
 import click
 
+from faunadb.cli.output import echo
 from faunadb.fql.syntax.lexer import KEYWORDS, Tokens
 
 HIGHLIGHTED_CHARACTERS_MAX = 1_000_000
-# Control characters except tab and newline, marks that reorder text, and lone surrogates.
-_UNSAFE = re.compile(
-    r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
-)
 _COLORS = {
     **dict.fromkeys(KEYWORDS, "magenta"),
     **dict.fromkeys(("number", "true", "false", "null"), "yellow"),
@@ -22,11 +19,6 @@ _COLORS = {
 }
 _COMMENT_COLOR = "bright_black"
 _UNFINISHED = re.compile(r"""(?P<string>["']|<<[-+])|//|/\*""")
-
-
-def escape(text: str) -> str:
-    r"""Replace the characters that could control a terminal with escapes such as `\u001b`."""
-    return _UNSAFE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def highlight(text: str) -> Iterator[tuple[str, str]]:
@@ -60,20 +52,23 @@ def terminal_width() -> int | None:
 
 def print_result(text: str) -> None:
     """Write FQL or JSON to standard output, in color if that is a terminal."""
-    text = escape(text)
-    if wants_colors() and sys.stdout.isatty() and len(text) <= HIGHLIGHTED_CHARACTERS_MAX:
-        text = "".join(
-            click.style(piece, fg=color) if color else piece for color, piece in highlight(text)
-        )
-    click.echo(text)
+    is_colored = wants_colors() and sys.stdout.isatty() and len(text) <= HIGHLIGHTED_CHARACTERS_MAX
+    echo(text, paint=_highlighted if is_colored else str)
+
+
+def _highlighted(text: str) -> str:
+    pieces = highlight(text)
+    return "".join(click.style(piece, fg=color) if color else piece for color, piece in pieces)
 
 
 def print_message(text: str, color: str = "") -> None:
     """Write a message to standard error. Only its first line gets the color."""
-    first, newline, rest = escape(text).partition("\n")
-    if color and wants_colors():
-        first = click.style(first, fg=color)
-    click.echo(first + newline + rest, err=True)
+
+    def paint(escaped: str) -> str:
+        first, newline, rest = escaped.partition("\n")
+        return click.style(first, fg=color) + newline + rest
+
+    echo(text, err=True, paint=paint if color and wants_colors() else str)
 
 
 def wants_colors() -> bool:

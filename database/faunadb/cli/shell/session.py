@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable
 from typing import Any, Self
 
-import click
 import httpx
 
 from faunadb.cli.connection import Connection, parse_database
+from faunadb.cli.output import echo
 from faunadb.cli.shell.display import print_message, print_result, terminal_width
 from faunadb.cli.shell.script import is_command, split_script
 from faunadb.cli.shell.sender import Sender
@@ -187,7 +187,7 @@ class Session:
             query = f"Collection(name).all().take({describe.SAMPLE_DOCUMENTS}).toArray()"
             request = {"query": query, "arguments": {"name": name}}
             sample = self._post(self.connection, request, "tagged")
-            click.echo(f"\nFields in a sample of {len(sample)} documents:")
+            echo(f"\nFields in a sample of {len(sample)} documents:")
             _print_table(describe.list_fields(sample))
 
     def _schema_files(self) -> dict[str, str]:
@@ -308,7 +308,7 @@ def _describe_plans(plans: list[dict[str, Any]]) -> str:
 
 
 def _print_table(elements: list[Any]) -> None:
-    click.echo(format_table(elements, terminal_width()))
+    echo(format_table(elements, terminal_width()))
 
 
 def _elements(data: dict[str, Any] | list[Any]) -> list[Any]:

@@ -6,8 +6,7 @@ from typing import Any
 
 from wcwidth import wcswidth
 
-from faunadb.cli.output import aligned
-from faunadb.cli.shell.display import escape
+from faunadb.cli.output import aligned, escape
 
 COLUMN_WIDTH_MIN = 12  # A column is not cut to less, even if the table is then too wide.
 _SEPARATOR = " | "

@@ -12,8 +12,7 @@ from contextlib import suppress
 from random import Random
 from typing import NamedTuple
 
-import click
-
+from faunadb.cli.output import echo
 from faunadb.cli.workload.application import Action
 from faunadb.cli.workload.client import QueryFailed
 from faunadb.cli.workload.tallies import Statistics, Summary, table_heading
@@ -41,7 +40,7 @@ class Generator:
         self, clients: int, rate: int | None, duration_s: float, interval_s: float
     ) -> Summary:
         """Show the progress, and return the statistics once every transaction has ended."""
-        click.echo(table_heading("TIME"))
+        echo(table_heading("TIME"))
         statistics = self._statistics
         async with asyncio.TaskGroup() as group:
             timers = [group.create_task(self._show_progress(duration_s, interval_s))]
@@ -56,7 +55,7 @@ class Generator:
             offered_s = statistics.elapsed_s
             for timer in timers:
                 timer.cancel()
-        click.echo(statistics.end_interval())
+        echo(statistics.end_interval())
         return statistics.report(offered_s)
 
     def count_retry(self, error: QueryFailed) -> None:
@@ -78,7 +77,7 @@ class Generator:
         due_s = 0.0
         while (due_s := due_s + interval_s) < duration_s:
             await asyncio.sleep(due_s - self._statistics.elapsed_s)
-            click.echo(self._statistics.end_interval())
+            echo(self._statistics.end_interval())
 
     async def _closed_loop(self) -> None:
         while not self.stopped.is_set():

@@ -13,7 +13,7 @@ import msgspec
 import uvloop
 
 from faunadb.cli.connection import Connection
-from faunadb.cli.output import show_result
+from faunadb.cli.output import echo, show_result
 from faunadb.cli.workload import CLIENTS_DEFAULT, IN_FLIGHT_DEFAULT
 from faunadb.cli.workload.application import Application
 from faunadb.cli.workload.client import Client, QueryFailed, RetryPolicy, open_client
@@ -56,7 +56,7 @@ def run(connection: Connection, workload: str, child: str, **values: Any) -> Non
             random = Random(options.seed)
             applications = [kind(client, options.scale, random) for kind in kinds]
             for application in applications:
-                click.echo(f"Preparing {application.name} in the database {child}.")
+                echo(f"Preparing {application.name} in the database {child}.")
                 await application.start()
             return await _measure_and_check(client, applications, options)
 
@@ -107,7 +107,7 @@ async def _measure_and_check(
     ]
     clients = options.clients or (IN_FLIGHT_DEFAULT if options.rate else CLIENTS_DEFAULT)
     endpoints = sorted(client.endpoints)
-    click.echo(f"Sending requests to {', '.join(endpoints)}.\n")
+    echo(f"Sending requests to {', '.join(endpoints)}.\n")
     generator = Generator(transactions, options.seed)
     client.on_retry = generator.count_retry
     async with asyncio.TaskGroup() as group:
@@ -151,7 +151,7 @@ async def _check(applications: Sequence[Application], *, has_run: bool) -> Summa
     check_error = None
     try:
         for application in applications:
-            click.echo(f"Checking the invariants of {application.name}.")
+            echo(f"Checking the invariants of {application.name}.")
             if has_run:
                 await application.check_run()
             elif not await application.has_data():
@@ -170,14 +170,14 @@ async def _check(applications: Sequence[Application], *, has_run: bool) -> Summa
 
 
 def _show_totals(report: Summary) -> None:
-    click.echo(f"\n{table_heading('TRANSACTION')}")
+    echo(f"\n{table_heading('TRANSACTION')}")
     for name, summary in {**report["transactions"], "total": report["total"]}.items():
-        click.echo(table_row(name, summary))
-    click.echo()
+        echo(table_row(name, summary))
+    echo("")
     for code, count in report["retries"].items():
-        click.echo(f"Retries after {code}: {count:,}")
+        echo(f"Retries after {code}: {count:,}")
     for code, count in report["total"]["errors"].items():
-        click.echo(f"Failures with {code}: {count:,}, first in {report['error_examples'][code]}")
+        echo(f"Failures with {code}: {count:,}, first in {report['error_examples'][code]}")
 
 
 def _show_verdict(report: Summary) -> None:

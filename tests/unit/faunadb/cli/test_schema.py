@@ -669,3 +669,17 @@ def test_duplicates_that_were_accepted_do_not_stop_a_later_push(server: Server) 
     server.push(UNIQUE, "--yes")
 
     assert "The schema was pushed." in server.push(UNIQUE.replace("}", "history_days 1\n}"))
+
+
+@pytest.mark.parametrize("character", ["\x80", "\x9b", "\x9d", "\u061c"])
+def test_control_character_in_a_schema_never_reaches_the_terminal(
+    server: Server, character: str
+) -> None:
+    server.push(ITEMS["access provider `sso`"], "--yes")
+    provider = ITEMS["access provider `sso`"].replace('example";', f'example/{character}2J";')
+    server.write(f"// {character}\n{provider}")
+    outputs = [server.run("diff"), server.run("push", "--yes")]
+    outputs.append(server.push(f"collection {character}", status=1))
+
+    assert [False] * 3 == [character in output for output in outputs]
+    assert [True] * 3 == [f"\\u{ord(character):04x}" in output.lower() for output in outputs]

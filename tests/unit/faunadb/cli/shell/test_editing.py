@@ -7,9 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prompt_toolkit.document import Document
 
+from faunadb.cli.output import escape
 from faunadb.cli.shell import history
 from faunadb.cli.shell.completion import FqlCompleter
-from faunadb.cli.shell.display import escape, highlight
+from faunadb.cli.shell.display import highlight
 from faunadb.cli.shell.script import is_incomplete, split_script
 
 FRAGMENTS = [
