@@ -39,6 +39,13 @@ def test_no_module_uses_a_banned_call(folder: str) -> None:
     assert [] == found
 
 
+def test_commands_print_through_the_function_that_escapes_control_characters() -> None:
+    paths = (ROOT / "database/faunadb/cli").rglob("*.py")
+    printing = [path.name for path in paths if re.search(r"click\.s?echo\b", path.read_text())]
+
+    assert ["output.py"] == printing
+
+
 @pytest.mark.parametrize("package", ["api", "node", "server"])
 def test_request_path_has_one_assignment_on_each_line(package: str) -> None:
     found = [

@@ -93,4 +93,28 @@ MUTATIONS = (
         new="root, Budget(4000))",
         test=f"{SEARCH}::test_work_before_admission_is_bounded[0-document scope]",
     ),
+    Mutation(
+        name="import creates credentials in a database that is in use",
+        file="fql/importing/batches.py",
+        old="        is_login = self._is_credential\n",
+        new="        is_login = False\n",
+        test="tests/unit/faunadb/cli/importer/test_logins.py"
+        "::test_no_sequence_of_imports_revives_a_revoked_login",
+    ),
+    Mutation(
+        name="import takes a database without traces of its users for a new one",
+        file="fql/importing/access.py",
+        old="    return request.audience == audience(view) and ",
+        new="    return False and ",
+        test="tests/unit/faunadb/cli/importer/test_logins.py"
+        "::test_database_without_any_trace_of_its_users_knows_its_own_export",
+    ),
+    Mutation(
+        name="secret that expires with its transaction is accepted",
+        file="fql/auth/database_scope.py",
+        old='    if document.ttl is None and document.data.get("ttl") is not None:',
+        new="    if False:",
+        test="tests/unit/faunadb/fql/test_withdrawn_actions.py"
+        "::test_secret_that_was_stored_with_the_transaction_time_has_expired",
+    ),
 )

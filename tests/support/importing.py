@@ -83,8 +83,8 @@ class ImportHarness:
     def rejects(self) -> list[dict[str, Any]]:
         return [json.loads(line) for line in self.rejects_path.read_text().splitlines()]
 
-    def run(self, source: Path | str, *arguments: str, status: int = 0) -> Result:
-        """Run an import, and assert its exit status."""
+    def run(self, source: Path | str, *arguments: str, status: int | None = 0) -> Result:
+        """Run an import, and assert its exit status unless `status` is None."""
 
         @click.command()
         @import_options
@@ -93,7 +93,7 @@ class ImportHarness:
 
         arguments = str(source), "--rejects", str(self.rejects_path), *arguments
         result = CliRunner().invoke(command, arguments, catch_exceptions=False)
-        assert result.exit_code == status, result.output
+        assert status in {None, result.exit_code}, result.output
         return result
 
     def handle(self, request: httpx.Request) -> httpx.Response:

@@ -104,9 +104,9 @@ import_options = option_group(
     click.option(
         "--allow-access",
         is_flag=True,
-        help="Create roles, access providers and credentials even if they apply to data, "
-        "identities or keys that the database already has. Also approve functions whose writer "
-        "the export does not record.",
+        help="Create roles and access providers even if they apply to existing data, identities "
+        "or keys, and credentials even if the database has been in use. Also approve functions "
+        "whose writer the export does not record.",
     ),
     click.option(
         "--trust-ids",

@@ -6,9 +6,9 @@ Invariant: the batches of a file depend only on its content. Every run therefore
 batches, which is how the server recognizes those that it has already applied.
 """
 
+import hashlib
 import posixpath
 import re
-from array import array
 from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -44,7 +44,7 @@ from faunadb.cli.importer.sources.files import list_files
 from faunadb.cli.importer.sources.formats import RecordReader
 from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
-from faunadb.cli.output import ProgressLine, show_result
+from faunadb.cli.output import ProgressLine, echo, show_result
 from faunadb.fql.fsl.files import InvalidSchemaFiles, parse_files
 from faunadb.fql.importing.access import presumed_writers
 from faunadb.fql.importing.messages import (
@@ -79,6 +79,10 @@ _UNKNOWN_WRITERS = (
     "admin, and may be denied access that they had. Review them, and approve them as an admin with "
     "`Function.all().forEach(f => f.update({ body: f.body }))`. An import with --allow-access "
     "approves the functions that it creates."
+)
+_LOGINS_REJECTED = (
+    "The database has been in use, so the credentials that it lacks would be rejected. To import "
+    "them, pass --allow-access."
 )
 
 
@@ -237,7 +241,7 @@ def _write_schema(path: Path, report: Report) -> None:
         path.write_text(text, encoding="utf-8")
     except OSError as error:
         raise ImportFailed(f"cannot write the schema file {path}: {error.strerror}") from None
-    click.echo(f"Saved the field definitions in {path}. To use them, pass --schema {path.parent}.")
+    echo(f"Saved the field definitions in {path}. To use them, pass --schema {path.parent}.")
 
 
 def _read_source(options: Options, resources: ExitStack) -> Source:
@@ -280,11 +284,10 @@ class _Loader:
         self._schema_lock = Lock()
         # By collection, and only if the source has credentials.
         self._rejected_ids = defaultdict[str, set[int]](set)
-        self._existing_ids: defaultdict[str, array[int]] = defaultdict(lambda: array("q"))
         self._colliding = set[Ref]()  # the records whose IDs other documents have
         self._later_schemas: deque[SchemaResult] = deque()
         try:
-            self._schema = self._import_schema(source.schema)
+            self._schema = self._import_schema(source.schema, self._run_name())
         except RequestRefused as error:
             if error.code != "invalid_schema":
                 raise
@@ -293,6 +296,10 @@ class _Loader:
                 "Correct a copy of the files and pass it with --schema."
             ) from None
         self._record(self._schema)
+        source.is_of_target |= self._schema.is_own_export
+        for _, child in source.children:
+            child.is_of_target = source.is_of_target
+        self._allows_logins = options.allow_access or self._is_first_import()
         report.add_access_rules(self._schema.access_rules)
         if source.function_writers is None and self._function_writers and self._schema.created:
             report.warnings.append(_UNKNOWN_WRITERS)
@@ -312,6 +319,28 @@ class _Loader:
             report.notes += reading.notes
             report.warnings += reading.warnings
 
+    def _run_name(self) -> str:
+        """Return a name that all attempts of this import share, or "" if it has no credentials."""
+        source = self._source
+        if CREDENTIALS not in source.collections:
+            return ""
+        names = [source.snapshot_ts, sorted(map(self._series, source.data))]
+        return hashlib.sha256(msgspec.json.encode(names)).hexdigest()
+
+    def _is_first_import(self) -> bool:
+        """Return whether the credentials go into an unused database that replaces no other."""
+        if CREDENTIALS not in self._source.collections:
+            return False
+        if self._schema.is_first is None:
+            raise ImportFailed(
+                "the cluster's leader is older than this command, and could restore revoked "
+                "logins. Finish the upgrade of the cluster, or pass --allow-access."
+            )
+        is_first = self._schema.is_first and not self._source.is_of_target
+        if self._options.dry_run and not is_first:
+            self._report.warnings.append(_LOGINS_REJECTED)
+        return is_first
+
     def _stored_types(self) -> dict[str, set[str]]:
         """Return the types in the collection for the CSV columns that it does not declare."""
         layouts = [data.format.layout for data in self._source.data]
@@ -321,7 +350,7 @@ class _Loader:
         names -= {"id", "ttl", *self._schema.collections[collection].fields}
         return self._target.stored_types(collection, sorted(names))
 
-    def _import_schema(self, files: dict[str, str]) -> SchemaResult:
+    def _import_schema(self, files: dict[str, str], run: str = "") -> SchemaResult:
         names = tuple(sorted(self._collections))
         exported = frozenset(data.collection for data in self._source.data if not data.digest)
         options = self._options
@@ -329,7 +358,15 @@ class _Loader:
         exported_us = None if time is None else time.micros
         writers = self._function_writers
         request = (RestrictedSchemaImport if writers else SchemaImport)(
-            files, names, options.dry_run, exported, options.allow_access, exported_us, writers
+            files,
+            names,
+            options.dry_run,
+            exported,
+            options.allow_access,
+            exported_us,
+            writers,
+            run,
+            self._source.audience,
         )
         return self._target.import_schema(request)
 
@@ -422,16 +459,12 @@ class _Loader:
 
     def _finish(self, batch: _Batch, future: Future[_Outcomes], progress: ProgressLine) -> None:
         rejected = list(batch.unusable)
-        existing: list[int] = []
         for lines, result in future.result():
             self._report.add(batch.data, lines, result)
             rejected += [lines[position] for position in result.rejects]
-            existing += result.existing_ids
         if CREDENTIALS in self._source.collections - {batch.data.collection}:
             ids = (exported_id(line.text) for line in rejected)
             self._rejected_ids[batch.data.collection] |= {each for each in ids if each is not None}
-            if existing and not self._options.allow_access:
-                self._existing_ids[batch.data.collection].extend(existing)
         for line in batch.unusable:
             self._report.reject(batch.data, line, line.problem)
         while self._later_schemas:
@@ -489,6 +522,7 @@ class _Loader:
             time_format=choices.time_format,
             notation=Notation(choices.decimal, choices.date_order),
             notations=reading.notations,
+            allow_logins=self._allows_logins,
             dropped=self._dropped.get(data.collection, frozenset()),
         )
 
@@ -500,7 +534,9 @@ class _Loader:
         while lines := batch.lines[sent:]:
             header = self._header(data, batch.first + sent)
             if batch.accepted:
-                header = msgspec.structs.replace(header, accepted=_ids_among(batch.accepted, lines))
+                header = msgspec.structs.replace(
+                    header, accepted=_among(batch.accepted, _ids_of(lines))
+                )
             if data.collection == CREDENTIALS:
                 header = self._with_owners(header, lines)
             elif self._colliding:
@@ -514,18 +550,10 @@ class _Loader:
         return outcomes
 
     def _with_owners(self, header: BatchImport, lines: Sequence[Line]) -> BatchImport:
-        """Add the rejected and existing IDs in `lines`. All of them may not fit in a request."""
+        """Add the rejected IDs in `lines`. All of them may not fit in a request."""
         numbers = frozenset(int(text) for line in lines for text in _NUMBERS.findall(line.text))
         rejected = {name: numbers & ids for name, ids in self._rejected_ids.items() if ids}
-        existing = {name: _among(ids, numbers) for name, ids in self._sorted_existing_ids.items()}
-        return msgspec.structs.replace(
-            header, rejected_documents=rejected, existing_documents=existing
-        )
-
-    @cached_property
-    def _sorted_existing_ids(self) -> dict[str, Sequence[int]]:
-        """Valid once all documents have been sent."""
-        return {name: array("q", sorted(ids)) for name, ids in self._existing_ids.items()}
+        return msgspec.structs.replace(header, rejected_documents=rejected)
 
     def _evaluate(self, header: BatchImport, lines: list[bytes]) -> BatchResult:
         if self._options.dry_run:
@@ -553,10 +581,6 @@ class _Loader:
             self._collections |= set(names)
             self._schema = self._import_schema(self._source.schema if self._options.dry_run else {})
             self._later_schemas.append(self._schema)
-
-
-def _ids_among(ascending: Sequence[int], lines: Sequence[Line]) -> frozenset[int]:
-    return _among(ascending, _ids_of(lines))
 
 
 def _ids_of(lines: Iterable[Line]) -> Iterator[int]:

@@ -33,15 +33,17 @@ def has_secrets(rt: Runtime) -> bool:
     return rt.has_secrets
 
 
-def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool, is_imported: bool = False) -> None:
+def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool, is_imported: bool = False) -> bool:
     """Delete the tokens and the credential of a document, regardless of the caller's privileges.
 
     `is_new` means that the document is being created. It keeps the secrets that this query has
-    already created for it. `is_imported` also keeps a credential that was imported before it.
+    already created for it. `is_imported` also keeps a credential that was imported before it,
+    and the result is whether there was one.
     """
     view = rt.view
     if not has_secrets(rt) and not rt.redefined:
-        return
+        return False
+    has_kept = False
     for secrets in (TOKENS, CREDENTIALS):
         (index,) = secrets.indexes
         entries = view.scan_index(index, secrets.id, [identity])
@@ -54,3 +56,6 @@ def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool, is_imported: boo
             secret = view.get(secrets.id, secret_id) if is_imported else None
             if secret is None or secret.original_ts is None:
                 view.catalog.delete_definition(secrets.id, secret_id)
+            else:
+                has_kept = True
+    return has_kept

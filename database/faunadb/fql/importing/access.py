@@ -1,14 +1,48 @@
 """The checks that an import gives no access that was revoked, or that its source did not give."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
+from faunadb.fql.auth.access_providers import audience
 from faunadb.fql.fsl.files import DefinitionKey, Definitions
-from faunadb.fql.importing.messages import Writer
+from faunadb.fql.importing.messages import SchemaImport, Writer
+from faunadb.fql.importing.receipts import RECEIPTS, put_receipt, receipt_id
 from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.state import Runtime
-from faunadb.model.schema import CollectionDefinition, SystemCollection
+from faunadb.fql.runtime.view import View
+from faunadb.model.schema import CREDENTIALS, TOKENS, CollectionDefinition, SystemCollection
+
+_HAS_HAD_LOGINS = receipt_id(CREDENTIALS, ["has had logins"], ())
+
+
+def is_own_export(view: View, request: SchemaImport) -> bool:
+    """Return whether the export is of this database. Older root databases share one audience."""
+    return request.audience == audience(view) and bool(view.ancestors or view.audience_bits())
+
+
+def is_first_import(rt: Runtime, request: SchemaImport, collections: Iterable[int]) -> bool:
+    """Return whether the database was unused when the import began, and record that if so.
+
+    Deleted documents leave no trace once their history has expired. The source of the export and
+    `record_logins` still show the use then. The record lasts no longer than the receipts of the
+    batches and than the IDs of their `collections`, which keep a deleted login deleted.
+    """
+    view = rt.view
+    run_id = receipt_id(CREDENTIALS, ["first", request.run, *map(str, sorted(collections))], ())
+    if view.get(RECEIPTS, run_id) is not None:
+        return True
+    is_empty = all(map(view.is_empty, (*rt.schema.collections, CREDENTIALS.id, TOKENS.id)))
+    if not is_empty or view.get(RECEIPTS, _HAS_HAD_LOGINS) or is_own_export(view, request):
+        return False
+    put_receipt(view, CREDENTIALS, run_id, {})
+    return True
+
+
+def record_logins(view: View) -> None:
+    """Record for good that the database has imported a credential."""
+    if view.get(RECEIPTS, _HAS_HAD_LOGINS) is None:
+        view.catalog.put_definition(RECEIPTS, _HAS_HAD_LOGINS, {"name": CREDENTIALS.name})
 
 
 def granting_access(rt: Runtime, live: Definitions, wanted: Definitions) -> Iterator[DefinitionKey]:

@@ -26,6 +26,7 @@ from faunadb.fql.documents import writes
 from faunadb.fql.documents.identities import delete_secrets, has_secrets
 from faunadb.fql.fsl.index_text import index_text
 from faunadb.fql.importing.accepted_ids import add_accepted
+from faunadb.fql.importing.access import record_logins
 from faunadb.fql.importing.messages import (
     CONSTRAINT_BUILDING,
     CREDENTIALS,
@@ -63,8 +64,8 @@ WRITTEN_BYTES_MAX = 2 * 1024 * 1024  # A batch ends with the record that exceeds
 MISSING_COLLECTIONS_MAX = 100  # per response
 REASON_CHARACTERS_MAX = 400
 _REVOKED = (
-    "Its document already exists without a credential, which may have been deleted to revoke "
-    "access. To create the credential, pass --allow-access."
+    "It would enable a password in a database that was in use before this import, and that login "
+    "may have been revoked on purpose. To import it, pass --allow-access."
 )
 
 
@@ -124,6 +125,8 @@ def import_batch(
     ttls = {each: ttl for each, ttl in writer.accepted.items() if each not in batch.accepted}
     if batch.series and ttls:
         add_accepted(view, definition, batch.series, batch_id, ttls)
+    if definition is schema.CREDENTIALS and result.imported:
+        record_logins(view)
     result.duplicates = sorted(writer.duplicates)
     return result
 
@@ -224,18 +227,13 @@ class _BatchWriter:
         self._result = result
         self._accepted_before = batch.accepted
         self._dropped = batch.dropped
+        self._allows_logins = batch.allow_logins
         self._is_credential = definition is schema.CREDENTIALS
         # Asked after a write, this would make the view keep its writes sorted.
         self._may_have_secrets = not self._is_credential and has_secrets(rt)
         _, self._default_ttl = writes.split_ttl(rt, definition, {}, raw=True)
         self._staged_constraints = _staged_constraints(definition)
         shapes = collection_shapes(rt.schema.collections.values())
-        self._existing_documents = {
-            Ref(shapes[name].id, each)
-            for name, ids in batch.existing_documents.items()
-            if name in shapes
-            for each in ids
-        }
         self._colliding_documents = {  # with the names of their collections
             Ref(shapes[name].id, each): name
             for name, ids in batch.colliding_documents.items()
@@ -372,7 +370,6 @@ class _BatchWriter:
                 result.existing += 1
                 self.accepted[record.id] = existing.ttl
                 if record.is_exported:
-                    result.existing_ids.append(record.id)
                     self._find_duplicates(existing)
                 return
         if self._has_expired(record):
@@ -388,12 +385,11 @@ class _BatchWriter:
         doc_id = view.free_id(coll) if record.id is None else record.id
         try:
             ttl = (self._put_exported if record.is_exported else self._create)(doc_id, record)
+            self._check_logins(record)
         except QueryError as error:
             view.discard_write(coll, doc_id)
             self._rt.epoch += 1
             raise InvalidRecord(_reason(error)) from None
-        if record.id is not None and self._may_have_secrets:
-            delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=record.is_exported)
         if self._staged_constraints and (written := view.get(coll, doc_id)):
             self._find_duplicates(written)  # They refuse no write until the schema is committed.
         if record.id is None:
@@ -407,6 +403,20 @@ class _BatchWriter:
             result.first_expiry_us = min(expiry_us, result.first_expiry_us or expiry_us)
         for kind, subject in self.decoder.values.notes:
             self.notes.add(kind, subject)
+
+    def _check_logins(self, record: Record) -> None:
+        """Delete the secrets of an earlier document with the ID. Raises `QueryError` for a login.
+
+        A credential that was imported can be stored without its document, which would revive it.
+        """
+        is_login = self._is_credential
+        if record.id is not None and self._may_have_secrets:
+            identity = Ref(self._definition.id, record.id)
+            is_login = delete_secrets(
+                self._rt, identity, is_new=True, is_imported=record.is_exported
+            )
+        if is_login and not self._allows_logins:
+            raise QueryError("invalid_request", _REVOKED)
 
     def _find(self, doc_id: int) -> Document | None:
         coll = self._definition.id
@@ -431,8 +441,6 @@ class _BatchWriter:
             for paths, _ in error.constraint_failures:
                 terms = ", ".join(f".{path_text(path)}" for path in paths)
                 self.decoder.values.notes.append((NoteKind.DUPLICATE, f"[{terms}]"))
-        if self._is_credential and record.fields["document"] in self._existing_documents:
-            raise QueryError("invalid_request", _REVOKED)
         self._rt.epoch += 1
         return record.ttl
 

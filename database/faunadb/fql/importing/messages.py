@@ -44,6 +44,8 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     `allow_access` permits new roles and access providers that apply to existing data or secrets.
     `exported_us` is the time of the export, or None if it is unknown.
     `function_writers` has the writer to record for some of the functions, if they are created.
+    `run` identifies an import with credentials in all its attempts. `audience` is that of the
+    exported database, or "" if it is unknown.
     """
 
     files: dict[str, str] = {}
@@ -53,6 +55,8 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
     allow_access: bool = False
     exported_us: int | None = None
     function_writers: dict[str, Writer] = {}
+    run: str = ""
+    audience: str = ""
 
 
 class RestrictedSchemaImport(SchemaImport, frozen=True, tag="schema_with_writers"):
@@ -84,8 +88,7 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
       series has accepted before. Their documents are not written again if they have been deleted.
     - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another
       document may have the ID.
-    - `existing_documents` has IDs by collection too. They get no credential, because one may have
-      been deleted to revoke access.
+    - Without `allow_logins`, a record is rejected if it would make a password valid.
     - `colliding_documents` has IDs by collection that other documents have in this database. A
       record that refers to one is rejected.
     - `dropped` are the fields that the exported collection had dropped before the export.
@@ -112,7 +115,7 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
     time_format: str = ""
     notation: Notation = Notation()
     notations: dict[str, Notation] = {}
-    existing_documents: dict[str, frozenset[int]] = {}
+    allow_logins: bool = False
     dropped: frozenset[str] = frozenset()
     colliding_documents: dict[str, frozenset[int]] = {}
 
@@ -209,6 +212,8 @@ class SchemaResult(msgspec.Struct, frozen=True):
 
     `can_convert` is whether the member accepts a `ConvertedImport` and an `AcceptedIds`.
     `access_rules` are the created roles and access providers, such as "role customer".
+    `is_first` is whether the database was unused when the `run` began. It is None from a member
+    that cannot determine that. `is_own_export` is whether the export is of this very database.
     """
 
     created: int
@@ -216,6 +221,8 @@ class SchemaResult(msgspec.Struct, frozen=True):
     notes: list[Note]
     can_convert: bool = False
     access_rules: list[str] = []
+    is_first: bool | None = None
+    is_own_export: bool = False
 
 
 class Duplicate(msgspec.Struct, frozen=True, order=True):
@@ -229,8 +236,7 @@ class BatchResult(msgspec.Struct):
     """The outcome of the first `consumed` records. The client sends the rest as another batch.
 
     - `imported` includes the `repeated` documents, which an earlier request with this batch wrote.
-    - `existing` documents were already in the collection, with the same content. `existing_ids` are
-      those among them that were exported.
+    - `existing` documents were already in the collection, with the same content.
     - `expiring` is the number of imported documents with a TTL, and `first_expiry_us` the earliest.
     - `rejects` has the reason for each rejected position.
     - `missing_collections` are named by references. If there are any, nothing was consumed, and the
@@ -255,7 +261,7 @@ class BatchResult(msgspec.Struct):
     unchecked: int = 0
     dangling: int = 0
     duplicates: list[Duplicate] | None = None
-    existing_ids: list[int] = []
+    existing_ids: list[int] = []  # Only the receipts of 0.6.0 have any.
 
 
 class InvalidRecord(Exception):

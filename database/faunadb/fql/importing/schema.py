@@ -30,7 +30,7 @@ from faunadb.fql.fsl.files import (
     parse_files,
 )
 from faunadb.fql.fsl.printer import print_definition
-from faunadb.fql.importing.access import granting_access
+from faunadb.fql.importing.access import granting_access, is_first_import, is_own_export
 from faunadb.fql.importing.messages import (
     CollectionShape,
     NoteKind,
@@ -104,8 +104,16 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
     collections = dict(rt.schema.collections)
     collections |= {each.id: each for each in rt.redefined.values() if each is not None}
     shapes = collection_shapes(collections.values())
-    rules = access_rules(change.key for change in created)
-    return SchemaResult(len(created), shapes, notes.all(), can_convert=True, access_rules=rules)
+    ids = (shapes[name].id for name in request.collections)
+    return SchemaResult(
+        len(created),
+        shapes,
+        notes.all(),
+        can_convert=True,
+        access_rules=access_rules(change.key for change in created),
+        is_first=bool(request.run) and is_first_import(rt, request, ids),
+        is_own_export=is_own_export(rt.view, request),
+    )
 
 
 def access_rules(keys: Iterable[DefinitionKey]) -> list[str]:

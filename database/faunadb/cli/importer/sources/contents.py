@@ -80,6 +80,7 @@ class Source:
     warnings: list[str] = field(default_factory=list)
     typechecked: bool | None = None  # None if no manifest has the setting, as in Fauna's exports
     audience: str = ""  # of the exported access providers, if the manifest has it
+    is_of_target: bool = False  # It was exported from the target, or with an ancestor of that.
     mode: str | None = None
     snapshot_ts: str = ""  # identifies an export of `faunadb export`
     # None if `faunadb export` has not recorded them. Other sources have only an admin's functions.

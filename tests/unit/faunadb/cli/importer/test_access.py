@@ -99,7 +99,7 @@ def test_role_that_reaches_existing_data_indirectly_needs_a_request(
     assert "role member" in importer.run(folder, status=1).stderr
 
 
-def test_deleted_password_of_an_existing_document_returns_only_on_request(importer, folder):
+def test_deleted_password_or_user_returns_only_on_request(importer, folder):
     store = importer.store
     push(store, COLLECTIONS)
     store.data("""["1", "2", "3"].forEach(id =>
@@ -110,9 +110,8 @@ def test_deleted_password_of_an_existing_document_returns_only_on_request(import
 
     for _ in range(2):
         importer.run(folder, status=3)
-        assert ["2", "3"] == store.data(owners)
-        (reject,) = importer.rejects()
-        assert "--allow-access" in reject["reason"]
+        assert ["3"] == store.data(owners)
+        assert [True, True] == ["--allow-access" in one["reason"] for one in importer.rejects()]
 
     importer.run(folder, "--allow-access")
     assert ["1", "2", "3"] == store.data(owners)

@@ -58,8 +58,10 @@ def test_duplicates_are_imported_and_reported(importer, folder):
 def test_users_log_in_with_their_old_password(importer, folder, order):
     store = importer.store
     lines = {"Member": [tagged("Member", 1)], "Credential": [credential(7, 1, data={"a": "b"})]}
-    for name in order:
-        importer.run(write_export(folder / name, {name: lines[name]}))
+    first, second = (write_export(folder / name, {name: lines[name]}) for name in order)
+    importer.run(first)
+    importer.run(second, status=3)
+    importer.run(second, "--allow-access")
     found = "Credential.byDocument(Member('1'))!"
 
     assert [True, False] == store.data(f"[{found}.verify(p), {found}.verify('x')]", p=PASSWORD)

@@ -37,14 +37,14 @@ def test_password_is_not_given_to_another_document_with_the_same_id(importer, fo
         "Credential": [credential(1), credential(2), credential(1, "Staff") | {"id": "7"}],
     }
 
-    importer.run(write_export(folder, export), status=3)
+    importer.run(write_export(folder, export), "--allow-access", status=3)
 
     assert not accepts_password(importer, 1)
     assert accepts_password(importer, 2)
     assert accepts_password(importer, 1, "Staff")
     assert "its document was rejected" in importer.rejects()[1]["reason"]
     importer.store.data("Member('1')!.delete()")
-    importer.run(folder)
+    importer.run(folder, "--allow-access")
     assert ttl or accepts_password(importer, 1)
 
 

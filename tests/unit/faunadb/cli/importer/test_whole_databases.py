@@ -129,7 +129,8 @@ def test_deleted_collection_returns_with_passwords_but_no_tokens(importer, folde
     for _ in range(2):
         shop.data("Customer.definition.delete(); null")
 
-        result = importer.run(folder, "--import-id", import_id, "-o", "json", status=3)
+        options = "--allow-access", "--import-id", import_id
+        result = importer.run(folder, *options, "-o", "json", status=3)
 
         counts = json.loads(result.stdout)["collections"]
         assert shop.data(VERIFY, p=PASSWORD)
