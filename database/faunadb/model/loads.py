@@ -44,7 +44,6 @@ FORGED_REMEDY = (
 )
 
 Reason = Literal[
-    "feature_level",  # Only a leader of the previous release returns it.
     "standby",
     "clock_behind",
     "no_parent",

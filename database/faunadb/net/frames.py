@@ -23,7 +23,7 @@ from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import MESSAGE_BYTES_MAX
 
 WIRE_VERSION = 6
-PEER_LEVEL_MIN = 3  # the feature level of 0.5.0, the oldest version that can run beside this one
+PEER_LEVEL_MIN = 4  # the feature level of 0.6.0, the oldest version that can run beside this one
 _HEADER = struct.Struct("<IIB")
 HELLO_BYTES_MAX = 4096  # the frame size limit until the handshake completes
 FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # also large enough for a forwarded query

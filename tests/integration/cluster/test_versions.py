@@ -1,13 +1,14 @@
 """A rolling upgrade to a version with a higher feature level."""
 
+import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from support import upgrade
-from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
+from faunadb.model.codec import FEATURE_LEVEL
+from support.process.cluster import ROOT, Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -15,17 +16,19 @@ OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
 
 
 @pytest.fixture
-def versions(tmp_path: Path) -> tuple[upgrade.Tree, upgrade.Tree]:
-    """An old version, and a new one with a higher feature level."""
-    return upgrade.released_version("0.5.0", tmp_path), upgrade.WORKING_TREE
+def next_version(tmp_path: Path) -> dict[str, str]:
+    """The environment of a copy of this version that supports one more feature level."""
+    package = shutil.copytree(ROOT / "database/faunadb", tmp_path / "faunadb")
+    codec, line = package / "model/codec.py", "\nFEATURE_LEVEL = {}".format
+    codec.write_text(codec.read_text().replace(line(FEATURE_LEVEL), line(FEATURE_LEVEL + 1)))
+    return {"PYTHONPATH": str(tmp_path)}
 
 
 @pytest.fixture
-def mixed_cluster(versions: tuple[upgrade.Tree, upgrade.Tree]) -> Iterator[Cluster]:
-    """A leader on the new version and two followers on the old one."""
-    old, new = versions
-    with cluster(3, environments=dict.fromkeys((1, 2, 3), old.environment)) as members:
-        restart_as(members, members[1], new.environment)
+def mixed_cluster(next_version: dict[str, str]) -> Iterator[Cluster]:
+    """A leader on the next version and two followers on this one."""
+    with cluster(3) as members:
+        restart_as(members, members[1], next_version)
         members.move_leadership(members[1])
         yield members
 
@@ -44,19 +47,18 @@ def level(member: MemberProcess) -> int:
 
 
 def test_feature_level_rises_only_after_all_members_upgrade(
-    mixed_cluster: Cluster, versions: tuple[upgrade.Tree, upgrade.Tree]
+    mixed_cluster: Cluster, next_version: dict[str, str]
 ) -> None:
     """After the level has risen, the old version refuses to start."""
-    old, new = versions
     until_s = time.monotonic() + OBSERVATION_S
     while time.monotonic() < until_s:
         assert 2 == mixed_cluster[1].query("1 + 1").data
-    assert [old.feature_level] * 3 == [level(member) for member in mixed_cluster.members]
+    assert [FEATURE_LEVEL] * 3 == [level(member) for member in mixed_cluster.members]
 
     for member in (mixed_cluster[2], mixed_cluster[3]):
-        restart_as(mixed_cluster, member, new.environment)
+        restart_as(mixed_cluster, member, next_version)
     wait_until(
-        lambda: {new.feature_level} == {level(member) for member in mixed_cluster.members},
+        lambda: {FEATURE_LEVEL + 1} == {level(member) for member in mixed_cluster.members},
         "the level rises",
     )
 
@@ -66,7 +68,7 @@ def test_feature_level_rises_only_after_all_members_upgrade(
         "the level is in the checkpoint, to which a start returns",
     )
     mixed_cluster[3].kill()
-    mixed_cluster[3].environment = old.environment
+    mixed_cluster[3].environment = {}
     mixed_cluster[3].start()
     assert 78 == mixed_cluster[3].exit_code()
     assert "too-new" == mixed_cluster[3].last_line()["reason"]

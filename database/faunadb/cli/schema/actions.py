@@ -72,7 +72,7 @@ def diff(
     preview = database.preview(files, style)
     click.echo(colored(preview.diff, style) or "No differences.\n", nl=False)
     _show_warnings(preview.warnings, shown=preview.diff)
-    _list("A push needs confirmation, because it would:", preview.confirmations)
+    _list("A push needs confirmation, because it would:", preview.confirm)
     if preview.staged_schema == "other":
         click.echo(f"A push would be refused: {_OTHER_IS_STAGED}")
     _list("A push would build in the background:", preview.builds)
@@ -99,7 +99,7 @@ def push(
     click.echo(colored(preview.diff, "semantic"), nl=False)
     if fail_on_warnings:
         _reject_warnings(preview)
-    _confirm(preview.confirmations, is_confirmed=is_confirmed)
+    _confirm(preview.confirm, is_confirmed=is_confirmed)
     if only_stage:
         database.update(files, preview.version, staged=True)
         _show_status(database.staged(), database.builds())
@@ -147,7 +147,7 @@ def _approve(staged: Staged, shown: Changes, *, is_confirmed: bool, fail_on_warn
     _show_warnings(staged.warnings, shown="\n".join(shown.warnings))
     if fail_on_warnings:
         _reject_warnings(staged)
-    added = [each for each in staged.confirmations if each not in shown.confirmations]
+    added = [each for each in staged.confirm if each not in shown.confirm]
     _confirm(added, is_confirmed=is_confirmed)
 
 
@@ -181,7 +181,7 @@ def status(database: SchemaClient) -> None:
     staged = database.staged()
     click.echo(colored(staged.diff, "semantic"), nl=False)
     _show_warnings(staged.warnings)
-    _list("A commit needs confirmation, because it would:", staged.confirmations)
+    _list("A commit needs confirmation, because it would:", staged.confirm)
     _show_status(staged, builds := database.builds())
     _list(_FAILED_INDEXES, failed_indexes := database.failed_indexes())
     failure = staged.pending_summary if staged.status == "failed" else None
@@ -200,7 +200,7 @@ def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool
     shown = _require_staged(database)
     click.echo(colored(shown.diff, "semantic"), nl=False)
     _show_warnings(shown.warnings)
-    _confirm(shown.confirmations, is_confirmed=is_confirmed)
+    _confirm(shown.confirm, is_confirmed=is_confirmed)
     staged = _await_builds(database) if shown.status == "pending" else shown
     if (staged.diff, staged.destructive) != (shown.diff, shown.destructive):
         raise SchemaChanged
@@ -224,7 +224,7 @@ def _changes(source: Changes) -> dict[str, object]:
     return {
         "diff": source.diff,
         "destructive": source.destructive,
-        "confirm": source.confirmations,
+        "confirm": source.confirm,
         "warnings": source.warnings,
     }
 

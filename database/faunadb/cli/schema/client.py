@@ -60,21 +60,16 @@ class Changes(Version, frozen=True, kw_only=True):
 
     diff: str
     destructive: list[str]
-    confirm: list[str] | None = None
+    confirm: list[str]  # the effects that need consent
     duplicates: list[Duplicates] = []  # also those of the active schema
     warnings: list[str] = []
-
-    @property
-    def confirmations(self) -> list[str]:
-        """The effects that need consent. A member of version 0.5.0 lists only `destructive`."""
-        return self.destructive if self.confirm is None else self.confirm
 
 
 class Preview(Changes, frozen=True):
     """The effect of a push. `builds` names the indexes that would be built in the background."""
 
     builds: list[str]
-    staged_schema: str = ""  # none, same, or other if the push would discard it
+    staged_schema: str  # none, same, or other if the push would discard it
 
 
 class Staged(Changes, frozen=True):
@@ -153,18 +148,7 @@ class SchemaClient(ClusterClient):
 
         Note: a semantic diff includes warnings, so it may have text although nothing differs.
         """
-        preview = self._call("POST", f"diff?details=true&diff={style}", Preview, files)
-        if preview.staged_schema:
-            return preview
-        # A member of version 0.5.0 reports the staged schema and the duplicates only separately.
-        staged = self.staged()
-        staged_schema = "none"
-        if staged.status != "none":
-            path = "diff?details=true&diff=summary&staged=true"
-            staged_schema = "other" if self._call("POST", path, Preview, files).diff else "same"
-        return msgspec.structs.replace(
-            preview, staged_schema=staged_schema, duplicates=staged.duplicates
-        )
+        return self._call("POST", f"diff?details=true&diff={style}", Preview, files)
 
     def update(self, files: Files, version: int, *, staged: bool) -> int:
         """Push the files, and return the new version. It is `version` if nothing changed."""

@@ -4,7 +4,6 @@ import re
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
-from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -400,37 +399,26 @@ class Observer:
             version,
             active["diff"],
             msgspec.convert(active["data_loss"], tuple[DataLoss, ...]),
-            _confirmations(active),
+            tuple(active["confirm"]),
             warnings=tuple(active["warnings"]),
             duplicates=msgspec.convert(staged.get("duplicates", ()), tuple[DuplicatesStatus, ...]),
         )
         if staged["status"] == "none":
             return diff
-        if "staged_schema" in active:
-            is_other = active["staged_schema"] == "other"
-        else:  # A member of version 0.5.0 needs a request of its own for this comparison.
-            path = f"diff?diff=summary&staged=true&version={version}"
-            is_other = bool((await post(connection, name, path, files))["diff"])
-        if is_other or not diff.summary:
+        if active["staged_schema"] == "other" or not diff.summary:
             path = f"files?details=true&staged=true&version={version}"
             listing = await self._client.get_schema(connection, name, path)
             return msgspec.structs.replace(
                 diff, staging="other", staged_files=files_digest(listing["contents"])
             )
         if staged["status"] == "ready":  # The builds may have found duplicates.
-            confirm = _confirmations(active, staged)
+            confirm = tuple(dict.fromkeys([*diff.confirm, *staged["confirm"]]))
             diff = msgspec.structs.replace(
                 diff, confirm=confirm, warnings=tuple(staged["warnings"])
             )
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
-
-
-def _confirmations(*responses: Object) -> tuple[str, ...]:
-    """Return the effects that need consent. A member of version 0.5.0 lists only `destructive`."""
-    lists = (each.get("confirm", each["destructive"]) for each in responses)
-    return tuple(dict.fromkeys(chain.from_iterable(lists)))
 
 
 async def connect(kube: KubernetesReader, cluster: Desired) -> tuple[Connection, str] | Blocked:

@@ -11,7 +11,6 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from fauna_operator.render.backups import ALLOW_EXISTING_ENV
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV, PERMANENT_EXIT_CODE
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.snapshot_source import MemberRefused, NoMemberAvailable
@@ -183,7 +182,7 @@ def test_failed_backup_is_retried(
 
 @pytest.mark.usefixtures("history")
 def test_retry_of_a_job_accepts_the_backup_of_its_earlier_attempt(tmp_path: Path) -> None:
-    in_job = {ALLOW_EXISTING_ENV["name"]: ALLOW_EXISTING_ENV["value"]}
+    in_job = {"FAUNADB_ALLOW_EXISTING_BACKUP": "true"}  # as the operator of 0.6.0 sets it
 
     assert ("", 0) == failure(CREATE.replace("=new", "=b2"), tmp_path, in_job)
 

@@ -114,7 +114,7 @@ def test_version_before_the_previous_one_is_rejected_at_any_level_of_the_cluster
         frames.validate_hello(
             hello(feature_level=level), OWN, TWO_VOTERS, removed=False, feature_level=1
         )
-        for level in (2, 3)
+        for level in (3, 4)
     ]
 
     assert [RejectReason.TOO_OLD, None] == [each and each.reason for each in rejections]
