@@ -113,7 +113,7 @@ def run(
     """Run the operator.
 
     Waits to become the leader, then reconciles until it is terminated. If it loses the Lease, it
-    continues as a standby.
+    waits for the Lease again.
     """
     settings = Settings(
         namespaces=namespace,

@@ -120,7 +120,7 @@ async def _run_term(
             group.create_task(run_watches(handler, settings, monitor))
             group.create_task(run_watchdog(watchdog))
     except* LeaseLost as lost:
-        log.warning("%s; continuing as a standby", lost.exceptions[0])
+        log.warning("%s; waiting for the Lease again", lost.exceptions[0])
     except* WatchStalled:
         if lease.is_held:  # otherwise the whole process was stalled, not only a watch
             raise

@@ -287,7 +287,7 @@ class Hints(HintCollector):
 
 
 def concealed_hint(span: tuple[int, int]) -> LogLine:
-    """Return the only hint that a restricted caller gets. `span` is that of the whole query."""
+    """Return the only hint that a limited caller gets. `span` is that of the whole query."""
     return LogLine(_CONCEALED, span, long=True, severity="performance_hint")
 
 

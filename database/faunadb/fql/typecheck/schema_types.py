@@ -1,6 +1,6 @@
 """The types that a database's schema declares: its global names, documents and index paths.
 
-A restricted caller, which may not read definitions, sees only the declared types of the collections
+A limited caller, which may not read definitions, sees only the declared types of the collections
 and functions on which one of its roles has a privilege. Of the others, only the names, the names of
 the indexes and the number of their terms are known, because running a query reveals those to every
 caller. See "What type checking reveals" in `docs/explanation/threat-model.md`.
@@ -37,7 +37,7 @@ _CHARS_PER_UNIT = 8
 class SchemaTypes:
     """Looks up the types that one schema declares, and parses each stored text at most once.
 
-    `roles` are the user-defined roles of a restricted caller, or None if everything is visible.
+    `roles` are the user-defined roles of a limited caller, or None if everything is visible.
     """
 
     keeps_variants = False

@@ -15,6 +15,9 @@ Three modules of `executor` build on these and on the sets:
 `arrays/` evaluates the far larger batches that come from the column cache.
 
 The plain evaluator (`compiler/lower.py` and `SetValue.elements`) defines what a query means.
+It also runs, without an entry in the plan, a handful of rows, a read that fails, functions that
+write, the callbacks of `fold`, `forEach` and `reduce`, the merging of lookups, and a search for a
+first match in a query that may write.
 
 Invariants:
 - A batch evaluates an expression only for the rows for which the plain evaluator would, so that

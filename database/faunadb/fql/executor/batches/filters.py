@@ -1,7 +1,8 @@
 """The operators that reject elements: `where`, and the authorization of a scan.
 
 A selective filter that asked its source only for the wanted rows would get a few at a time. In a
-query that cannot write, it therefore reads ahead, and keeps the surplus for its next call.
+query that cannot write, it therefore reads ahead by up to twice the rows that it has read, and
+keeps the surplus for its next call. In a query that may write, a surplus could cause conflicts.
 """
 
 from collections.abc import Callable, Sequence

@@ -4,7 +4,7 @@
     binding   the values of one read, and the lookups that the plan makes with them
 
 A read is planned with its values instead if they can change the choice, as null can. So are
-the reads of a restricted caller that gets hints or plans, because these must not show a proof.
+the reads of a limited caller that gets hints or plans, because these must not show a proof.
 
 Invariants: a prepared plan depends only on a shape and on the definition of its collection. It has
 no value, identity or decision of a role. See safety rule 31 in `docs/internals/safety.md`.
