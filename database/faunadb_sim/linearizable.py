@@ -26,7 +26,7 @@ import msgspec
 from faunadb_sim.history import Kind, Operation, Outcome
 
 NODES_MAX = 3_000_000  # per key; a larger search raises `SearchLimitExceeded`
-REJECTED = object()
+REJECTED = sentinel("REJECTED")
 _CONTEXT_OPERATIONS = 8  # operations shown around a violation
 _READ_ONLY: frozenset[Kind] = frozenset({"read"})
 

@@ -5,7 +5,6 @@ the query.
 """
 
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 from typing import Any
 
 from faunadb.fql.runtime.program import walk_nodes
@@ -67,7 +66,7 @@ class Scope:
         self,
         names: Sequence[str],
         source: str,
-        nulls: Mapping[str, NullOrigins] = MappingProxyType({}),
+        nulls: Mapping[str, NullOrigins] = frozendict(),
         nesting: Nesting | None = None,
     ) -> None:
         self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}

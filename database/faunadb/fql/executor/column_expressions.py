@@ -60,7 +60,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.simple import THIS, placeholder_name
 
 NULL_MEMBERS = ("id", "coll", "exists", "toString", "name")  # A missing document may have these.
-_NOT_KNOWN = object()
+_NOT_KNOWN = sentinel("_NOT_KNOWN")
 
 
 class ColumnCode(BatchBody):

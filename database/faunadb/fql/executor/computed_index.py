@@ -17,7 +17,6 @@ Note: the document is not read from a view. The code runs with a view that rejec
 
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
-from types import MappingProxyType
 from typing import Any, NoReturn
 
 import msgspec
@@ -46,7 +45,7 @@ class _NoReadView:
     """A view that provides the schema and rejects every read and write."""
 
     bytes_read = bytes_written = transaction_bytes = 0
-    cached_reads: Mapping[str, int] = MappingProxyType({})
+    cached_reads: Mapping[str, int] = frozendict()
     ancestors = ()
 
     def __init__(self, schema: Schema) -> None:

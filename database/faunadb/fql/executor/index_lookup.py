@@ -120,7 +120,7 @@ def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
     return method
 
 
-_OPEN = object()
+_OPEN = sentinel("_OPEN")
 
 
 def authorize_list(rt: Runtime, coll: int) -> None:

@@ -46,7 +46,7 @@ from faunadb.fql.runtime.values import (
 from faunadb.model.schema import CollectionDefinition
 from faunadb.model.values import Time, TransactionTime
 
-UNBOUND = object()
+UNBOUND = sentinel("UNBOUND")
 TYPE_MODULES = (
     "Null", "Boolean", "Number", "Int", "Long", "Double", "Float", "String", "Bytes", "Time",
     "TransactionTime", "Date", "UUID", "ID", "Array", "Set", "SetCursor", "EventSource",

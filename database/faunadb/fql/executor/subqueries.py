@@ -4,6 +4,16 @@ The sets of one place in the code have the same shape. Their elements are read a
 which each set has a group of consecutive rows, and their functions are applied to that column. The
 planner reads the lookups (`optimizer/groups.py`). A set that it leaves out is read by itself. The
 predicates of the arrays of a batch are applied in the same way.
+
+A subquery is read for all rows together if both of these hold:
+
+- It is a set in the result, or ends with `toArray`, `first`, `last`, `firstWhere`, `count`,
+  `isEmpty`, `nonEmpty`, `sum` or `average`. In a query that cannot write, it may also end with
+  `any`, `every`, `includes`, `lastWhere`, `min` or `max`. Before that, it may use `where`, `take`,
+  `map`, `groupBy`, and an `order` that its index has. After a call of the index, that order must
+  name all its values.
+- It calls an index without a range, or its equalities and the caller's role or a skip scan give
+  all terms of an index. Of several such indexes, a batch uses only the preferred one.
 """
 
 from collections.abc import Callable, Sequence
@@ -216,7 +226,7 @@ def _read_for_report(rt: Runtime, sets: Sequence[Any], demand: Demand) -> Groups
 
 # ---------------------------------------------------------------- methods
 
-_UNREAD = object()  # The result for a set that must be read by itself.
+_UNREAD = sentinel("_UNREAD")  # The result for a set that must be read by itself.
 # For each method with a predicate: the outcome that it seeks, how often, and its result for those.
 _SEARCHES: dict[str, tuple[bool, int, Callable[[list[Any]], Any]]] = {
     "any": (True, 1, bool),

@@ -43,7 +43,8 @@ READ_BYTES_MAX = 4 * 1024 * 1024
 KEY_CHARS_MAX = 256
 # A time is not among them, because an index also holds a pending `TransactionTime` as one.
 _KEY_TYPES = frozenset({type(None), bool, int, float, str, Date, Ref, Uuid})
-_UNKNOWN, _UNEQUAL = object(), object()  # A field with any value, and one that equals nothing.
+_UNKNOWN = sentinel("_UNKNOWN")  # A field with any value.
+_UNEQUAL = sentinel("_UNEQUAL")  # A field that equals nothing.
 
 
 class _Undecided(Exception):

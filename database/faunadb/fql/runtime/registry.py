@@ -74,7 +74,7 @@ from faunadb.model.values import (
 from faunadb.text import MESSAGE
 
 Implementation = Callable[..., Any]
-MISMATCH = object()  # Returned by a coercer for a value of the wrong type.
+MISMATCH = sentinel("MISMATCH")  # Returned by a coercer for a value of the wrong type.
 
 # ---------------------------------------------------------------- types of parameters
 

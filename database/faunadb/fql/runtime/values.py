@@ -146,7 +146,7 @@ class Scan(Protocol):
         ...
 
 
-NOT_SCANNED = object()
+NOT_SCANNED = sentinel("NOT_SCANNED")
 NAMED_COLLECTIONS = frozenset(
     {
         SystemCollection.COLLECTION,

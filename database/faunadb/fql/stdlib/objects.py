@@ -117,7 +117,7 @@ def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Any:
     return extended(rt, destination, _object_fields(rt, source, "source"))
 
 
-_ABSENT = object()
+_ABSENT = sentinel("_ABSENT")
 
 
 def _follow_path(rt: Runtime, value: Any, path: list[Any]) -> Any:

@@ -96,7 +96,7 @@ ACCESS_READS_MAX = 12  # the keys and ranges of its caller that a stream watches
 FEW_CHANGES = 2  # are cheaper to evaluate than to plan for
 
 _encode = msgspec.json.Encoder().encode
-_FAILED = object()  # the outcome of an event whose computation raises an error
+_FAILED = sentinel("_FAILED")  # the outcome of an event whose computation raises an error
 Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
 

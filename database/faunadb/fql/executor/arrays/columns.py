@@ -21,7 +21,7 @@ ROWS_PER_STEP = 64  # for one pass over an array
 KNOWN_VALUES_MAX = 16_384  # The results that one place in a function keeps for later batches.
 _SCALAR_KINDS = frozenset({NoneType, bool, int, float, Time, Date})
 _HASHED_KINDS = frozenset({NoneType, str, int, Time, Date})  # Equal values are identical.
-_UNKNOWN = object()
+_UNKNOWN = sentinel("_UNKNOWN")
 Known = dict[Hashable, dict[Hashable, Any]]  # Results by the `identities` of their operand.
 
 
