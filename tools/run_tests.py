@@ -223,11 +223,9 @@ def all_stages(areas: Sequence[str] = ()) -> dict[str, Stage]:
         "browser": Stage([(PYTHON, "tools/install_browser.py")], after=["venv", "tools"]),
         "images": Stage(build, missing_cluster, after=["venv"], budget_s=60),
         "check": Stage(checks, after=["dev"], budget_s=120),
-        "unit-quick": Stage(
-            quick, missing_git, is_required=True, after=["dev", "tools", "images"], budget_s=250
-        ),
-        "chart": Stage(tests("chart", python=GATE_PYTHON), budget_s=30),
-        "seeds": Stage([(*SIMULATOR, "--seeds", "8")], after=["dev", "unit-quick"], budget_s=30),
+        "unit-quick": Stage(quick, missing_git, is_required=True, after=["dev"], budget_s=150),
+        "chart": Stage(tests("chart", python=GATE_PYTHON), after=["dev", "tools"], budget_s=60),
+        "seeds": Stage([(*SIMULATOR, "--seeds", "8")], after=["dev"], budget_s=150),
         "process-gate": Stage(process_gate, missing_linux, budget_s=70),
         "e2e-gate": _e2e(tests("e2e-gate", python=GATE_PYTHON), GATE, budget_s=250),
         # `unit` does not run beside servers, because some of its tests have sockets and timeouts.
