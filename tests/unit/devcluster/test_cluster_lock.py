@@ -73,6 +73,7 @@ def test_later_test_does_not_overtake_one_that_waits_to_run_alone(tmp_path: Path
     assert ["first", "alone", "later"] == order
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("scope", "markers", "expected"),
     [

@@ -21,6 +21,7 @@ def test_hurt(kubernetes):
 """
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("provider", "outcome"), [("named", "skipped"), ("kind", "skipped"), ("local", "failed")]
 )

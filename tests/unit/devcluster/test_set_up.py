@@ -68,6 +68,7 @@ def test_unsupported_python_is_reported(tmp_path: Path) -> None:
     assert f"3.15 is required (tried {old})" in plan_of_make("dev", f"PYTHON={old}")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("goal", ["demo", "run", "test"])
 def test_user_of_another_python_is_given_a_command_that_accepts_it(
     tmp_path: Path, goal: str
@@ -90,6 +91,7 @@ def test_python_of_make_python_is_found_without_a_change_to_the_path(tmp_path: P
     assert f" {installed})" in error
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("minor", "is_replaced"), [(14, True), (15, False)])
 def test_only_an_unsupported_virtual_environment_is_replaced(
     tmp_path: Path, minor: int, is_replaced: bool

@@ -18,6 +18,7 @@ from support.fake_member import error, members, ok
 HANG_S = 20.0
 
 
+@pytest.mark.slow
 def test_concurrent_queries_share_the_connection_pool() -> None:
 
     async def main(url: str) -> list[int]:
@@ -149,7 +150,7 @@ def test_open_and_close_are_idempotent() -> None:
         assert (False, 3, False, 0) == asyncio.run(main(three[0].url))
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("later", [*product(["query", "open", "close", "with"], repeat=2)])
 def test_client_works_in_each_later_event_loop(later: tuple[str, ...]) -> None:
     async def use(step: str) -> None:

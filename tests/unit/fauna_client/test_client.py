@@ -592,6 +592,7 @@ def test_wait_for_connection_is_deducted_from_timeouts() -> None:
     )
 
 
+@pytest.mark.slow
 def test_garbage_collected_client_closes_its_connections(server: FakeMember) -> None:
     """The discovery thread does not keep the client alive."""
     client = Client(server.url)

@@ -177,6 +177,7 @@ def test_document_is_a_mapping_of_its_metadata_and_fields() -> None:
         USER["fields"]
 
 
+@pytest.mark.sampled(26)
 @pytest.mark.parametrize("name", sorted({*dir(USER), "exists", "self"} - {"id", "coll", "ts"}))
 def test_field_named_like_an_attribute_stays_a_field(name: str) -> None:
     metadata = {"id": "7", "coll": {"@mod": "User"}, "ts": {"@time": "2030-01-31T12:00:00Z"}}
@@ -270,6 +271,7 @@ def test_json_default_converts_dates_and_bytes_and_refuses_unknown_types() -> No
         json.dumps(object(), default=json_default)
 
 
+@pytest.mark.sampled(4)
 @each_json
 def test_fastapi_sends_the_json_form(value: Any, expected: Any) -> None:
     assert {"value": expected} == response_of({"value": value}, dict[str, Any])

@@ -91,7 +91,7 @@ def raising(error: BaseException, count: int) -> Callable[[], None]:
     return call
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_fenced", [False, True])
 def test_switchover_has_a_short_pause_and_can_be_repeated(*, is_fenced: bool) -> None:
     with new_terminal(is_fenced=is_fenced) as terminal:
@@ -188,6 +188,7 @@ def test_unknown_standby_is_refused_with_advice(terminal: Terminal) -> None:
     assert [] == terminal.world.sites[EAST].names_of(KIND)
 
 
+@pytest.mark.slow
 def test_no_write_is_stopped_while_the_operator_of_the_standby_is_down(terminal: Terminal) -> None:
     terminal.world.stop(WEST, "operator")
     terminal.on_step = raising(KeyboardInterrupt(), 40)
@@ -213,7 +214,7 @@ def test_token_of_a_demotion_for_another_purpose_is_not_used(
         switch(terminal)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_resumed", [False, True])
 def test_suspended_command_does_not_use_the_token_of_a_later_demotion(
     terminal: Terminal, *, is_resumed: bool
@@ -262,6 +263,7 @@ def test_timeout_limits_the_wait_for_the_token(terminal: Terminal) -> None:
     assert_switched_once(terminal.world)
 
 
+@pytest.mark.slow
 def test_promotion_is_not_offered_ahead_while_the_fencing_record_is_unusable() -> None:
     with new_terminal(is_fenced=True) as terminal:
         world, west = terminal.world, terminal.world.sites[WEST]
@@ -277,6 +279,7 @@ def test_promotion_is_not_offered_ahead_while_the_fencing_record_is_unusable() -
         assert "AwaitingConsent" == west.change_status("early")["phase"]
 
 
+@pytest.mark.slow
 def test_promote_returns_as_soon_as_the_cluster_accepts_writes(terminal: Terminal) -> None:
     token = run(terminal, EAST, "demote").stdout.strip()
     run(terminal, WEST, "promote", f"--token={token}")
@@ -332,6 +335,7 @@ def test_switchover_survives_a_crash_of_an_operator_after_any_write(
     assert write > 8
 
 
+@pytest.mark.slow
 def test_token_is_withheld_until_the_config_map_has_the_demotion(terminal: Terminal) -> None:
     east, published = terminal.world.sites[EAST], set()
     crash = raising(Crash(), 0)
@@ -348,6 +352,7 @@ def test_token_is_withheld_until_the_config_map_has_the_demotion(terminal: Termi
     assert {True} == published
 
 
+@pytest.mark.slow
 def test_switchover_waits_for_a_routine_step_of_the_standbys_operator(
     terminal: Terminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -178,7 +178,7 @@ def goodput(calls: list[Sent], start_s: float, end_s: float) -> float:
     return count / (end_s - start_s) / CAPACITY
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @each_kind
 @pytest.mark.parametrize("share", [2, 10])
 def test_overloaded_cluster_keeps_its_throughput(world: World, text: str, share: int) -> None:

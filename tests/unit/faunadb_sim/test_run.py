@@ -121,6 +121,7 @@ def test_reads_meet_large_transactions_while_leadership_moves() -> None:
     assert result.coverage["read of a large entry before it is stored"]
 
 
+@pytest.mark.slow
 def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:
     """Held-back messages fill a link. Afterwards, two of three members suffice for a write."""
     options = msgspec.structs.replace(
@@ -145,6 +146,7 @@ def test_writes_make_progress_on_slow_hardware_before_and_after_the_leader_fails
     assert 6 == result.coverage["write on slow hardware"]
 
 
+@pytest.mark.slow
 def test_lack_of_progress_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     """A leader that always steps down for its slow disk never commits."""
     monkeypatch.setattr(Timing, "is_slower_than", lambda self, _: self.stall >= self.minimum)
@@ -155,7 +157,7 @@ def test_lack_of_progress_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> Non
     assert "no progress" in Simulation(1, options=options).run().violation
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("disaster", ["recover", "restore", "lose"])
 def test_cluster_is_rebuilt_after_losing_its_majority(disaster: str) -> None:
     """A survivor or a backup is scaled up to three members, and the history is linearizable.
@@ -185,6 +187,7 @@ def test_cluster_with_a_lease_loses_and_regains_its_role() -> None:
         assert result.coverage[situation], result.coverage
 
 
+@pytest.mark.slow
 def test_write_beside_another_primary_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(WritePermit, "remaining_us", lambda *_: 10**9)
 

@@ -75,6 +75,7 @@ def test_alert_has_a_case_that_fires_and_one_that_does_not(alert: str) -> None:
     assert {True, False} == {"fires" in case for case in cases}
 
 
+@pytest.mark.sampled(21)
 @pytest.mark.parametrize("alert", CASES)
 def test_cases_use_documented_metrics_and_labels(alert: str) -> None:
     documented = dict(re.findall(r"^\| `(\w+)` \| \w+ \| (.*?) \|", METRICS, re.MULTILINE))

@@ -73,6 +73,7 @@ async def scanned(client: Kube, kind: str) -> list[Any]:
     return [each async for each in client.scan(kind, "")]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_hostile_object_is_not_decoded(shape: str, place: str) -> None:
@@ -100,6 +101,7 @@ def with_every_field(schema: dict[str, Any]) -> Any:
     )
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("path", sorted((REPOSITORY / "crds").glob("*.yaml")), ids=lambda p: p.stem)
 def test_outline_of_every_custom_resource_keeps_its_spec(path: Path) -> None:
     (version,) = yaml.safe_load(path.read_text())["spec"]["versions"]
@@ -110,6 +112,7 @@ def test_outline_of_every_custom_resource_keeps_its_spec(path: Path) -> None:
     assert item["spec"].get("clusterRef") == event["object"]["spec"].get("clusterRef")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("shape", ["empty objects", "short keys", "one emoji"])
 def test_weight_is_close_to_the_memory_of_the_decoded_value(shape: str) -> None:
     raw = SHAPES[shape].encode()

@@ -15,6 +15,7 @@ from support.k8s.fake_kubectl import (
 from support.k8s.stores import object_store
 
 
+@pytest.mark.slow
 def test_in_place_restore_is_dry_run_without_accept_data_loss(plugin: Plugin) -> None:
     result = plugin.run("backup", "restore", "b-1", "--in-place", "orders")
     assert "Nothing was changed." in result.output
@@ -73,7 +74,7 @@ def test_interrupt_withdraws_an_in_place_restore_until_it_stops_the_members(
     assert (outcome == "was cancelled") == any(path in args for args in plugin.kubectl_calls())
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("accepts", [False, True])
 def test_restore_to_new_cluster_passes_on_consent(plugin: Plugin, *, accepts: bool) -> None:
     plugin.put(**{"faunabackups.fauna.dev/b-1": {"spec": {"clusterRef": {"name": "orders"}}}})

@@ -346,6 +346,7 @@ def redefine_inner(store: Store, body: str, who: str) -> None:
     store.data("Function.byName('inner')!.update({ body: body }).name", who, body=body)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("who", ["server", "admin"])
 @pytest.mark.parametrize(
     ("body", "call"),
@@ -432,6 +433,7 @@ def test_application_pages_through_computed_sets(who: str) -> None:
 # ---------------------------------------------------------------- tokens and credentials
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "removal", ["User(1).delete()", "User(1).update({ ttl: Time.now().add(1, 'microsecond') })"]
 )
@@ -464,6 +466,7 @@ def test_privilege_without_actions_does_not_fail_validation(store: Store) -> Non
     store.data("Function.create({ name: 'f', role: 'bare', body: '() => 1' })", "server")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("who", ["server", "server-readonly"])
 def test_schema_endpoints_hide_roles_and_keys_from_server_keys(store: Store, who: str) -> None:
     store.data("Key.create({ id: 987654, role: 'developer' })")

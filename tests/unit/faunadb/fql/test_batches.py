@@ -269,7 +269,7 @@ def tickets() -> EngineStore:
     return store
 
 
-@pytest.mark.sampled(14)
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("who", ["server", "@doc/U/1", "@doc/U/3"])
 @pytest.mark.parametrize(
     ("text", "needed", "unneeded"),
@@ -339,7 +339,7 @@ def test_result_is_valid_until_the_first_needed_document_expires(
     assert expected >= (evaluate(tickets, text)[1].valid_before or sys.maxsize)
 
 
-@pytest.mark.sampled(8)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("who", ["server", "@doc/U/1", "@doc/U/2", "@doc/U/3", "@doc/U/8"])
 @pytest.mark.parametrize(
     "text",
@@ -484,6 +484,7 @@ def test_later_page_reads_its_snapshot_without_a_decision_for_each_document(
     assert "C" not in decided
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("form", LATER_PAGES)
 @pytest.mark.parametrize(
     "change",
@@ -609,6 +610,7 @@ def large() -> EngineStore:
     return store
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "text",
     [
@@ -635,6 +637,7 @@ def test_simple_functions_are_not_called_for_each_document(
     assert counts["calls"] <= 20
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "text",
     [
@@ -659,6 +662,7 @@ def test_simple_functions_are_not_called_for_each_index_entry(
     assert counts["calls"] <= 40  # Each filter starts by row.
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     "text",
     [
@@ -797,6 +801,7 @@ def test_count_of_distinct_values_is_their_number(large: EngineStore, seed: int)
     assert length == count
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("field", ["ints", "words", "mixed", "long"])
 def test_search_in_arrays_matches_the_plain_evaluator(field: str) -> None:
     store = EngineStore()
@@ -828,7 +833,7 @@ def test_planned_block_scan_depends_on_its_documents_and_on_new_entries(
         ), write
 
 
-@pytest.mark.sampled(9)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("size", [1, 3, 16, 20])
 @pytest.mark.parametrize("first", [1, 14, 16, 17, 78, 80, 81, 330, 1490])
 def test_page_of_a_filter_ends_where_the_plain_evaluator_ends_it(
@@ -858,7 +863,7 @@ def test_expensive_function_is_left_to_the_plain_evaluator(large: EngineStore) -
     assert counts["calls"] >= 256
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["T.byKind(1).isEmpty()", "T.where(.kind == 1).count() == 0"])
 def test_scan_of_an_emptied_queue_reports_its_dead_range(source: str) -> None:
     store = empty_store()
@@ -889,7 +894,7 @@ def test_blocks_hold_the_newest_version_of_each_prefix(seed: int) -> None:
         assert list(mvcc.newest_pairs(reader, b"\1", b"\2", ts)) == found
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["T.all()", "T.byKind(1)"])
 def test_block_scan_on_the_event_loop_is_metered(source: str, block_rows: Counter[str]) -> None:
     store = empty_store()
@@ -965,6 +970,7 @@ def test_predicate_that_mixes_its_document_with_others_gets_the_covered_fields()
     assert [0, 1, 3, 4] == store.data(text, "@doc/U/5", hints=False)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("text", ["T.all()", "C.all().map(.t)", 'T.where(.org == "a").order(.n)'])
 @pytest.mark.parametrize("has_existed", [True, False])
 def test_predicate_never_judges_the_version_that_another_has_read(

@@ -264,7 +264,7 @@ def test_every_built_in_is_bounded(store: EngineStore, owner: str, steps: int) -
     assert {} == excesses(store, calls(owner), steps)
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(1)
 @with_steps
 @pytest.mark.parametrize("operator", OPERATORS)
 def test_every_operator_is_bounded(store: EngineStore, operator: str, steps: int) -> None:
@@ -313,7 +313,7 @@ NODES = {
 }
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("node", lower._LOWER, ids=lambda node: node.__name__)
 def test_long_function_of_every_kind_of_node_is_bounded(store: EngineStore, node: type) -> None:
     body = times(f"({NODES[node]})", 500)
@@ -337,6 +337,7 @@ def test_other_consumers_of_values_are_bounded(store: EngineStore, steps: int) -
     assert {} == excesses(store, texts, steps)
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize(
     "text",
     [
@@ -394,7 +395,7 @@ def test_every_built_in_is_bounded_with_the_reserve(store: EngineStore, owner: s
     assert {} == refilled_excesses(store, calls(owner))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("form", Format)
 def test_many_small_charges_cannot_add_up_to_much_memory(store: EngineStore, form: str) -> None:
     each = "Set.sequence(0, 1000).map(_ => %s).pageSize(1000)"
@@ -414,7 +415,7 @@ def test_result_with_a_shared_part_moves_to_worker(store: EngineStore) -> None:
     assert {} == excesses(store, [shared("blob", 3), shared("named", 3)])
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", sorted(HINTED_METHODS))
 def test_performance_hint_is_bounded(store: EngineStore, name: str) -> None:
     query = request(f"{shared_set('[].toSet()', 23)}.{name}()", hints=True)

@@ -78,6 +78,7 @@ BUILDS = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", BUILDS)
 def test_costly_index_of_a_small_collection_is_built_in_a_worker(name: str) -> None:
     documents, definition = BUILDS[name]
@@ -89,6 +90,7 @@ def test_cheap_index_of_a_small_collection_is_built_on_the_event_loop() -> None:
     assert run_on_loop(store, UPDATE, definition=index("terms", "a"))[0] == "loop"
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("part", ["terms", "values"])
 @pytest.mark.parametrize("text", ["C.create({ s: s }).id", "C(1).update({ s: s }).id"])
 def test_index_that_repeats_a_field_is_bounded(part: str, text: str) -> None:

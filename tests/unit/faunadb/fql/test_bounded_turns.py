@@ -238,7 +238,7 @@ def queries(uses: Iterable[tuple[str, Slots]]) -> Iterator[str]:
     return islice(dict.fromkeys(texts), 0, None, STRIDE)
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("owner", DECLARATIONS)
 def test_every_built_in_checks_the_time(store: EngineStore, owner: str) -> None:
     assert {} == long_turns(store, queries(member_uses(owner, SAMPLES)))
@@ -290,6 +290,7 @@ def test_every_column_form_checks_the_time(store: EngineStore, node: type) -> No
     assert {} == long_turns(store, queries(uses))
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize(
     ("expression", "samples"),
     [
@@ -316,6 +317,7 @@ def test_operation_that_once_failed_checks_the_time(
     assert {} == long_turns(store, in_every_form(expression, samples))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("form", Format)
 @pytest.mark.parametrize("name", ["keyed", "variedKey", "variedKeys", "wide", "halfWide"])
 def test_encoding_of_keys_checks_the_time(store: EngineStore, name: str, form: Format) -> None:

@@ -168,6 +168,7 @@ def compare_reports(seed, mode, count):
     return store.world.columns
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", seeds(1, 6, 60))
 def test_reports_match_the_plain_evaluator(seed, mode):
@@ -233,6 +234,7 @@ def sales(monkeypatch, sales_data):
     return store
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -300,6 +302,7 @@ def as_bytes(vector):
     return f'Bytes("{b64encode(struct.pack(f"<{len(vector)}f", *vector)).decode()}")'
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", seeds(1, 3, 20))
 def test_vector_search_matches_the_plain_evaluator(seed, mode):
@@ -334,6 +337,7 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
             )
 
 
+@pytest.mark.slow
 def test_vector_search_scores_only_its_candidates(monkeypatch):
     rng = random.Random(0)
     monkeypatch.setattr(EngineStore, "cache_mode", "warm")

@@ -71,6 +71,7 @@ def test_computed_field_causes_no_work_for_the_indexes_of_stored_fields(
     assert store.data("T.where(.n == 2).count()") == store.data("T.byTwice(4).count()")
 
 
+@pytest.mark.slow
 def test_regular_expression_can_be_used_for_each_word_of_a_long_text() -> None:
     store = RealStore()
     store.schema(
@@ -108,6 +109,7 @@ def test_entries_that_use_the_name_of_a_collection_stay_exact(body: str, change:
     store.data(f"{change}; null")
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("body", ["{name}.byId(d.key)", "d.target isa {name}", "{name}(d.key)"])
 @pytest.mark.parametrize(
     ("name", "change"),

@@ -64,6 +64,7 @@ def run_query(host: Host, secret: str, text: str) -> Any:
     return f"failed: {401 if response.http_status == 401 else body['code']}"
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_scenario(scenario: Scenario) -> None:
     """Each step returns the expected result or error."""

@@ -150,6 +150,7 @@ def test_admitted_patterns_need_little_cpu_time() -> None:
                 assert cpu_s(search) < limit_s, (pattern, unit, chars)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("value", VALUES)
 def test_filter_on_the_terms_of_an_index_equals_a_scan(store: EngineStore, value: str) -> None:
     conditions = [".a == v", ".b == 1 && .a == o.v", ".a == v && .a == 1"]

@@ -67,6 +67,7 @@ def _run(database: RealStore, text: str, context: Context) -> tuple[LogLine, ...
     return evaluation.log
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize(
     ("text", "expected"),
     [

@@ -109,7 +109,7 @@ def test_deeply_nested_value_exceeds_the_budget() -> None:
             evaluate(build + use, 1_000_000)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -147,6 +147,7 @@ def test_budget_records_the_steps_of_a_failed_query() -> None:
     assert 0 < budget.spent < 100
 
 
+@pytest.mark.slow
 def test_schema_write_is_charged_by_schema_size() -> None:
     """Validating a change takes time in proportion to the entire schema."""
     database = RealStore()

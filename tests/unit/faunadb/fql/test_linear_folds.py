@@ -48,6 +48,7 @@ def test_fold_takes_linear_steps(fold: str) -> None:
     assert large < 4.5 * small
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("seed", range(20))
 def test_values_in_use_never_change(seed: int) -> None:
     """Random values are extended, nested and dropped, beside a model that always copies."""

@@ -326,6 +326,7 @@ def compare_responses(seed: int) -> None:
             scenario.compare_feed(source, token, rng.choice((None, None, earlier)))
 
 
+@pytest.mark.sampled(1)
 @seeds_and_caches(seeds(1, 8, 120), small="warm")
 def test_hidden_documents_do_not_affect_responses(seed: int) -> None:
     compare_responses(seed)
@@ -352,6 +353,7 @@ def test_work_of_a_confined_caller_does_not_depend_on_others(role: str, others: 
             assert alone == among_many, text
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "source",
     [
@@ -472,13 +474,14 @@ def compare_after_grant(seed: int, kind: str) -> None:
         scenario.compare_query("Set.paginate(c)", c=event["data"])
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", GRANTS)
 @seeds_and_caches(seeds(1, 1, 10))
 def test_later_grant_does_not_reveal_earlier_versions(seed: int, kind: str) -> None:
     compare_after_grant(seed + list(GRANTS).index(kind), kind)
 
 
+@pytest.mark.slow
 def test_admin_can_tell_the_databases_apart() -> None:
     """The comparison is meaningful only if the queries succeed and reach the hidden documents."""
     scenario = next(s for s in map(Scenario, range(20)) if s.read["A"] in PREDICATES)

@@ -131,6 +131,7 @@ def store(request) -> Store:
     return Store(request.param)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("place", ["inBody", "inRole"])
 def test_only_the_current_owner_gets_current_data(store, place):
     for number, ((argument, _), _) in FORMS:

@@ -68,6 +68,7 @@ def test_deleted_team_of_a_user_does_not_match_a_note_without_a_team(indexes, re
     assert ["1"] == store.data(read, "@doc/User/1")
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("read", [*READS, 'Note.where(.team == "red").map(.id).toArray()'])
 @pytest.mark.parametrize(
     "predicate",

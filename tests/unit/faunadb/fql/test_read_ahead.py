@@ -192,6 +192,7 @@ def test_expensive_surplus_row_wastes_few_steps(
     assert json.loads(response.stats)["compute_ops"] * STEPS_PER_COMPUTE_OP < 50_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3])
 def test_surplus_does_not_change_the_end_of_a_page(store: EngineStore, size: int) -> None:
     for first in (5, 12, 14, 16, 17, 60, 78, 80, 81):

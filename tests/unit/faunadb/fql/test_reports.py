@@ -96,7 +96,7 @@ def test_type_checker_knows_the_fields_of_groups() -> None:
     assert 400 == store.query("['a'].toSet().sum(x => x)", typecheck=True)["status"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("source", SOURCES)
 @pytest.mark.parametrize("orderings", [".a", "desc(.b), .v", "desc(d => [d.a, d.b])", ".id", ""])
@@ -143,6 +143,7 @@ def test_sorted_set_that_shrinks_below_the_limit_skips_nothing() -> None:
     assert list(range(14)) == found + page["data"]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("change", ["+ 100", "* -1"])
 @pytest.mark.parametrize(

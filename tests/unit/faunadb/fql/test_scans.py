@@ -263,6 +263,7 @@ def test_scan_of_a_million_documents_fits_the_step_budget(large: EngineStore, te
 # ---------------------------------------------------------------- sorting
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_head_of_sorted_set_matches_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = random.Random(seed), EngineStore()

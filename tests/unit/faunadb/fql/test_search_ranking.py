@@ -69,6 +69,7 @@ def test_rare_word_outweighs_common_ones(predicate: str, search: str) -> None:
     assert RARE == store.data(f"{search}.first()!.id", token if predicate else "admin")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("predicate", [TENANT, f"{TENANT} && a.k != null"])
 @pytest.mark.parametrize(
     "search", [*SEARCHES, f"Article.search({WORDS})", f"Article.everywhere({WORDS})"]
@@ -84,6 +85,7 @@ def test_hidden_documents_do_not_affect_the_ranking(predicate: str, search: str)
     assert responses[0] == responses[1]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("has_token", [False, True])
 @pytest.mark.parametrize(
     "form", ["%s", "%s.reverse()", "%s.order(.k)", "%s.distinct()", "[1].toSet().flatMap(_ => %s)"]

@@ -62,7 +62,7 @@ def ratio_to_plain(store: EngineStore, text: str) -> float:
     return bytecodes(store, text) / plain
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [*ARRAYS, *SETS])
 def test_no_size_is_more_work_than_by_row(store: EngineStore, text: str) -> None:
     ratios = {size: ratio_to_plain(store, text.replace("SIZE", str(size))) for size in SIZES}
@@ -71,6 +71,7 @@ def test_no_size_is_more_work_than_by_row(store: EngineStore, text: str) -> None
     assert ratios[48] < 1
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("end", [".toArray()", "", ".forEach(d => d.n)"])
 def test_first_match_in_a_write_is_no_more_work_than_first_where(
     store: EngineStore, end: str

@@ -50,6 +50,7 @@ def store_with(language: str = "english") -> EngineStore:
     return store
 
 
+@pytest.mark.sampled(13)
 @pytest.mark.parametrize(
     ("language", "text", "search", "is_found"),
     [
@@ -343,6 +344,7 @@ def test_garbage_collection_removes_the_entries_of_expired_and_deleted_documents
     assert not any(key.startswith(keys.INDEXES) for key in world.kv.pairs)
 
 
+@pytest.mark.slow
 def test_first_page_reads_few_postings_of_a_common_word(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(text_search, "COUNTED_IN_TOTAL_MAX", 50)  # in proportion to the documents
     store = store_with()
@@ -468,6 +470,7 @@ def test_index_that_is_built_during_writes_equals_a_ranking_without_an_index(
         assert expected_ids(documents, text, prefix=True) == found
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     ("call", "code", "is_type_error"),
     [
@@ -516,6 +519,7 @@ def test_invalid_definition_is_refused(members: str, message: str) -> None:
     assert message in f"{caught.value} {getattr(caught.value, 'constraint_failures', '')}"
 
 
+@pytest.mark.slow
 def test_staged_index_is_built_in_the_background_and_follows_writes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -554,6 +558,7 @@ def test_index_of_a_small_collection_that_exceeds_a_transaction_is_built_in_the_
     assert 100 == store.data("T.search('0 39').count()")
 
 
+@pytest.mark.slow
 def test_analysis_of_a_long_text_needs_little_more_memory_than_the_text() -> None:
     text = "the printers were jamming\n" * 20_000
     tracemalloc.start()
@@ -625,6 +630,7 @@ def test_where_and_order_do_not_use_a_text_index() -> None:
     assert ["a"] == store.data("T.search('a').where(.title >= 'a').map(.title).toArray()")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_rolled_back", [False, True])
 @pytest.mark.parametrize(
     "write", ["T(1)!.update({ title: 'dog' })", "T(1)!.delete()", "T.create({ title: 'cat' })"]

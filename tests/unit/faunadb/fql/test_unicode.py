@@ -27,6 +27,7 @@ MAPPINGS = {
 CASED_PLANES = "".join(map(chr, (*range(0xD800), *range(0xE000, 0x20000))))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", MAPPINGS)
 def test_every_character_has_its_recorded_mapping(name: str) -> None:
     """Indexes store these results, so the digests must never change."""

@@ -178,7 +178,7 @@ def test_unique_check_over_dead_entries_moves_to_worker(monkeypatch: pytest.Monk
     assert 1 == finish(leader, outcomes)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["", ".reverse()"])
 def test_scan_seeks_past_superseded_versions(order: str) -> None:
     leader = start()
@@ -344,7 +344,7 @@ def batches(host: Host) -> list[float]:
     return times_s
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["Job.byId(1)!.n", "Job.byId(1)!.update({})?.n"])
 def test_simultaneous_queries_are_spread_over_batches(text: str) -> None:
     leader = start()
@@ -360,6 +360,7 @@ def test_simultaneous_queries_are_spread_over_batches(text: str) -> None:
     assert [5] * 500 == [value(outcome) for (outcome,) in outcomes]
 
 
+@pytest.mark.slow
 def test_large_entry_is_stored_in_slices_and_reads_see_it() -> None:
     leader = start()
     written = leader.submit(query(for_each_id("Job.create({n: i})", 1000)))
@@ -427,6 +428,7 @@ def test_applying_pauses_while_store_is_behind(monkeypatch: pytest.MonkeyPatch) 
     assert leader.state.applied == slow.state.applied
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys_max", [30, KEYS_ON_LOOP])
 def test_large_schema_is_loaded_in_bounded_steps(
     monkeypatch: pytest.MonkeyPatch, keys_max: int
@@ -470,6 +472,7 @@ def begin_staging(leader: Host, text: str, monkeypatch: pytest.MonkeyPatch) -> l
     return outcomes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -546,6 +549,7 @@ def test_dead_range_does_not_hide_staged_writes(
     assert FIRST_DEAD == finish(queue, consumed)
 
 
+@pytest.mark.slow
 def test_staged_transaction_is_resent_after_leadership_is_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -608,6 +612,7 @@ def test_large_stored_code_is_never_parsed_on_event_loop(monkeypatch: pytest.Mon
         assert 5001 == finish(leader, outcomes)
 
 
+@pytest.mark.slow
 def test_large_signature_is_never_parsed_on_event_loop() -> None:
     leader = start()
     union = "Int | [" + ", ".join(["Int"] * 4200) + "]"
@@ -669,7 +674,7 @@ def test_call_graph_is_analysed_once_for_each_function(monkeypatch: pytest.Monke
     assert len(parsed) <= 18
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "typecheck"),
     [

@@ -262,7 +262,7 @@ def test_code_cannot_pass_for_a_literal(prefix: str) -> None:
     assert not is_compiled_on_loop(f"{prefix}{closing}[{'1,' * 5000}]'\"")
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "filler", ["\u00df", "\ufdfa", "\u0316\u0301", "\u0316\u0301\u00ad", "a" + "\u0301\u0316" * 49]
 )

@@ -132,6 +132,7 @@ DOUBTS: dict[str, Callable[[Any], object]] = {
 }
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("paused", [False, True])
 @pytest.mark.parametrize("doubt", DOUBTS)
 def test_doubtful_report_leaves_the_times_but_no_true_condition(doubt: str, paused: bool) -> None:

@@ -82,6 +82,7 @@ def lost() -> tuple[BackupEnvironment, Manifest]:
     return env, lose(env, "one")
 
 
+@pytest.mark.sampled(8)
 @pytest.mark.parametrize("field", msgspec.structs.fields(Record), ids=lambda each: each.name)
 def test_no_field_of_the_annotation_reaches_a_completed_status_or_a_job(
     lost: tuple[BackupEnvironment, Manifest], field: msgspec.structs.FieldInfo
@@ -173,6 +174,7 @@ def test_forged_claim_is_not_restored_reported_or_deleted(
     assert (["kept"], stored) == (backups(env), env.store)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("planted", ["claims", "failed claims", "real backups", "leading zeros"])
 def test_backups_with_a_schedules_labels_do_not_displace_its_history(planted: str) -> None:
     env, labels = new_environment(), {**LABELS, names.SCHEDULE: "nightly"}

@@ -131,6 +131,7 @@ def test_replacement_continues_once_the_successor_loses_its_faulty_sidecar(
     assert ([1, 3, 4], READY) == (sorted(env.voters), conditions(env)["Ready"])
 
 
+@pytest.mark.slow
 def test_quota_that_still_counts_the_deleted_pod_does_not_fail_a_rollout(env: Platform) -> None:
     env.quota_refusals = 2
 
@@ -139,6 +140,7 @@ def test_quota_that_still_counts_the_deleted_pod_does_not_fail_a_rollout(env: Pl
     assert READY == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_quota_that_keeps_rejecting_the_new_template_stops_a_rollout(env: Platform) -> None:
     env.quota_refusals = 1_000
 
@@ -171,6 +173,7 @@ def test_service_that_a_webhook_changes_is_reported_and_stops_no_repair(env: Pla
     assert ("Pod", f"{NAME}-2") in env.objects
 
 
+@pytest.mark.slow
 def test_members_that_a_webhook_changes_are_not_restarted(env: Platform) -> None:
     for name in env.pods():
         spec = env.objects["Pod", name]["spec"]

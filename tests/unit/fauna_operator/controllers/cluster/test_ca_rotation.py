@@ -116,6 +116,7 @@ def env(converged: Environment) -> ClusterEnvironment:
     return converged.copy()
 
 
+@pytest.mark.slow
 def test_new_ca_is_published_for_90_days_before_it_is_used(env: Environment) -> None:
     old, metrics = env.tls["caFingerprint"], Metrics()
     pods = [env.objects["Pod", name]["metadata"]["uid"] for name in env.pods()]
@@ -180,6 +181,7 @@ def test_publish_period_waits_for_the_secrets_of_this_clusters_databases(env: En
     assert "switchAt" not in env.tls["rotation"]
 
 
+@pytest.mark.slow
 def test_rotation_continues_after_hibernation(env: Environment) -> None:
     old = env.tls["caFingerprint"]
     env.run(tls={"caRotation": {"requestedAt": "1"}})

@@ -26,6 +26,7 @@ def run(env: ZonedEnvironment, seconds: float, *operators: ClusterReconciler) ->
         env.seconds += 10
 
 
+@pytest.mark.slow
 def test_second_release_only_reports_the_overlap() -> None:
     env = started(replicas=1)
     first = env.operator()

@@ -98,6 +98,7 @@ def age_volumes(env: NodeEnvironment, minutes: int) -> None:
         metadata["creationTimestamp"] = (created - timedelta(minutes=minutes)).isoformat()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("evict", "expected"),
     [(False, ("False", "VolumeOnCordonedNode")), (True, ("True", "MemberDown"))],
@@ -149,7 +150,7 @@ def test_status_explains_why_a_replacement_does_not_begin() -> None:
     [(1, 1, False), (3, 2, True), (3, 1, False), (4, 4, True)],
     ids=["only member", "evicted voter", "leader", "evicted read replica"],
 )
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 def test_member_is_replaced_once_despite_a_crash_at_any_write(
     replicas: int, member_id: int, evict: bool
 ) -> None:
@@ -212,7 +213,7 @@ def test_unschedulable_successors_are_abandoned_at_a_limited_rate() -> None:
     assert READY == conditions(env)["Ready"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "drained"), [(4, (2, 4)), (5, (2, 3))])
 def test_members_that_were_evicted_together_are_all_replaced(
     replicas: int, drained: tuple[int, int]

@@ -195,6 +195,7 @@ def test_rollout_stops_at_a_member_that_cannot_renew_the_lease() -> None:
     assert (1, "FencingRecordUnusable") == (status(env)["updatedReplicas"], ready(env)[0])
 
 
+@pytest.mark.slow
 def test_expired_lease_is_not_ready_and_is_overridden_with_consent(env: FencingEnvironment) -> None:
     env.report = {"access": "unreachable", "obstacle": "lease_expired", "record": None}
     settle(env)
@@ -227,6 +228,7 @@ def test_fenced_cluster_reports_its_unreplicated_writes_as_the_loss_of_a_failove
     assert "stops west/orders" in consent["message"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_namesake", [True, False])
 @pytest.mark.parametrize("lacks_writes", [True, False])
 def test_fenced_cluster_is_advised_by_the_holder_and_by_its_unreplicated_writes(
@@ -244,6 +246,7 @@ def test_fenced_cluster_is_advised_by_the_holder_and_by_its_unreplicated_writes(
     assert is_namesake == ("--force" in ready(env)[1])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_enrolled", [True, False])
 def test_failover_promises_to_stop_only_a_source_that_obeys_the_record(
     *, is_enrolled: bool
@@ -257,6 +260,7 @@ def test_failover_promises_to_stop_only_a_source_that_obeys_the_record(
     assert is_enrolled != ("Nothing stops" in env.change_status("r")["consent"]["message"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("record", "expected"),
     [(HELD, "has no lease"), (replace(HELD, lease_s=20), "its lease of 20 s"), (None, "unknown")],
@@ -273,6 +277,7 @@ def test_consent_to_a_failover_states_whether_the_source_has_a_lease(
     assert expected in env.change_status("r")["consent"]["message"]
 
 
+@pytest.mark.slow
 def test_forced_failover_supersedes_one_that_a_lost_record_blocks() -> None:
     env = FencingEnvironment(**vars(new_standby(fencing=fencing())))
     settle(env)
@@ -329,6 +334,7 @@ def test_status_shows_the_keys_and_warns_of_an_unproved_one(env: FencingEnvironm
     assert "AllMembersReady" == ready(env)[0]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("credentials", "keys", "reason"),
     [

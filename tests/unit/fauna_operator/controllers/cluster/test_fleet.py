@@ -194,6 +194,7 @@ def test_owner_can_roll_back_while_an_upgrade_is_pending(next_image: str) -> Non
     assert set(untouched) < set(zip(images(env), uids(env), strict=True))
 
 
+@pytest.mark.sampled(1)
 def test_operator_upgrade_does_not_retry_a_failed_change(next_image: str) -> None:
     env = _failed_change().copy()
     before = uids(env)
@@ -248,6 +249,7 @@ def _halted() -> tuple[ClusterEnvironment, ClusterEnvironment]:
     return envs
 
 
+@pytest.mark.slow
 def test_failed_upgrade_halts_the_others_even_if_they_lose_a_pod() -> None:
     failed, waiting = copy.deepcopy(_halted())
     del waiting.objects["Pod", f"{NAME}-2"]
@@ -313,6 +315,7 @@ def test_turn_ends_after_a_limit_or_with_its_cluster() -> None:
     assert fleet.others(("c", "d"), now).has_room
 
 
+@pytest.mark.slow
 def test_update_waits_for_the_window_and_pauses_when_it_closes() -> None:
     env = cluster(maintenanceWindow=window_in(6), image={"tag": "new"})
 
@@ -337,6 +340,7 @@ def test_repairs_do_not_wait_for_the_window() -> None:
     assert ({1, 3, 4}, [OLD, OLD, NEW]) == (set(env.voters), images(env))
 
 
+@pytest.mark.slow
 def test_rollback_does_not_wait_for_the_window() -> None:
     env = cluster(maintenanceWindow=window_in(6), image={"tag": "broken"})
     Operator([env], OLD, hours=6).run(3)
@@ -347,6 +351,7 @@ def test_rollback_does_not_wait_for_the_window() -> None:
     assert [OLD] * 3 == images(env)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "change", [{"restartRequestedAt": "2027-01-01T00:00:00Z"}, {"tls": {"mode": "Disabled"}}]
 )

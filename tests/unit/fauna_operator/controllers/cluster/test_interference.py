@@ -182,6 +182,7 @@ def test_unusual_quarantine_deadline_does_not_break_reconcile(retention: str) ->
     assert 5 == len(pvcs(env))
 
 
+@pytest.mark.slow
 def test_status_becomes_unknown_while_the_cluster_cannot_be_observed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -209,6 +210,7 @@ def test_status_becomes_unknown_while_the_cluster_cannot_be_observed(
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_unrelated_service_with_same_name_is_not_overwritten() -> None:
     """The cluster reports the conflict and continues once the Service is gone."""
     env = ClusterEnvironment()
@@ -237,6 +239,7 @@ class StalledLearnerEnvironment(ClusterEnvironment):
             super()._catch_up()
 
 
+@pytest.mark.slow
 def test_condition_has_the_reason_why_a_snapshot_has_failed() -> None:
     env = StalledLearnerEnvironment()
     env.put(resource())

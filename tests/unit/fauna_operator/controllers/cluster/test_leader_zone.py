@@ -13,6 +13,7 @@ def preferring(member_id: int) -> ZonedEnvironment:
     return env
 
 
+@pytest.mark.slow
 def test_leadership_moves_once_and_returns_only_after_a_long_time() -> None:
     env = preferring(3)
 

@@ -95,6 +95,7 @@ def changes(env: ClusterEnvironment) -> list[str]:
     return [line.split('"')[3] for line in env.log if line.startswith("/cluster/membership")]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("replicas", [1, 4])
 def test_hibernated_cluster_keeps_its_volumes_across_recreation_and_resumes(replicas: int) -> None:
     env = ready_cluster(replicas, hibernated=True)
@@ -149,6 +150,7 @@ def test_hibernation_waits_until_a_member_with_a_terminating_pvc_is_replaced() -
     assert ([2], "Hibernated") == (members(env), status(env)["phase"])
 
 
+@pytest.mark.slow
 def test_total_loss_in_hibernation_is_reported_and_restored_only_after_resuming() -> None:
     backup = {
         "storeRef": store_ref({"pvc": {"claimName": "nas"}}),
@@ -169,6 +171,7 @@ def test_total_loss_in_hibernation_is_reported_and_restored_only_after_resuming(
     assert ["Completed"] == list(env.restores().values())
 
 
+@pytest.mark.slow
 def test_recovery_requested_in_hibernation_waits_and_discards_no_member() -> None:
     env = fake_restore.new_environment()
     operator = fake_restore.Operator(env)
@@ -185,6 +188,7 @@ def test_recovery_requested_in_hibernation_waits_and_discards_no_member() -> Non
     assert ({"rescue": "Failed"}, [1, 2, 3]) == (env.restores(), fake_restore.voters(env))
 
 
+@pytest.mark.slow
 def test_restart_deletes_each_pod_once() -> None:
     env = ready_cluster(restartRequestedAt="2026-01-01T00:00:00Z")
 
@@ -228,6 +232,7 @@ def test_listed_member_is_replaced_once_and_adding_comes_first(
     assert [f"data-{NAME}-{member_id}" for member_id in listed] == kept
 
 
+@pytest.mark.slow
 def test_listed_leader_is_not_the_source_of_the_new_member() -> None:
     env = ready_cluster(replaceMembers=[1])
 
@@ -236,6 +241,7 @@ def test_listed_leader_is_not_the_source_of_the_new_member() -> None:
     assert next(line for line in env.log if line.startswith("/")).startswith("/cluster/transfer")
 
 
+@pytest.mark.slow
 def test_new_cluster_from_a_manifest_with_old_entries_replaces_nothing() -> None:
     env = new_environment(replaceMembers=[2])
 
@@ -244,6 +250,7 @@ def test_new_cluster_from_a_manifest_with_old_entries_replaces_nothing() -> None
     assert ([3, 4, 5], False) == (members(env), "remove" in changes(env))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("listed", "replicas", "expected"), [([2, 4], 3, [1, 3, 5]), ([1, 2], 1, [3])]
 )
@@ -259,6 +266,7 @@ def test_listed_id_that_no_member_has_is_never_assigned(
     assert listed.count(1) == changes(env).count("remove")
 
 
+@pytest.mark.slow
 def test_listed_lost_member_is_replaced_although_self_healing_is_off() -> None:
     env = ready_cluster(replaceMembers=[3], selfHealing={"enabled": False})
     del env.objects[PVC, f"data-{NAME}-3"], env.objects["Pod", f"{NAME}-3"]
@@ -329,6 +337,7 @@ def test_missing_storage_class_costs_no_member(replicas: int, correction: Object
     assert replicas == len(members(env))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("correction", [{"size": "1Gi"}, storage("fast")], ids=["default", "fast"])
 def test_new_cluster_starts_once_its_storage_class_is_corrected(correction: Object) -> None:
     env = new_environment(replicas=1, storage=storage(MISSING_CLASS))
@@ -340,6 +349,7 @@ def test_new_cluster_starts_once_its_storage_class_is_corrected(correction: Obje
     assert ([1], READY) == (members(env), conditions(env)["Ready"])
 
 
+@pytest.mark.slow
 def test_class_that_a_webhook_substitutes_causes_no_replacement() -> None:
     env = ready_cluster(1, storage=storage("fast"))
     run(env)
@@ -366,6 +376,7 @@ def test_member_is_removed_first_only_if_allowed_and_never_the_last(
     assert expected == sorted(env.voters)
 
 
+@pytest.mark.slow
 def test_member_is_not_removed_first_for_a_volume_that_cannot_be_provisioned() -> None:
     env = ready_cluster(storage=storage(MISSING_CLASS), updateStrategy=REMOVE_FIRST)
     run(env)

@@ -128,6 +128,7 @@ def test_successor_stays_in_the_zone_of_its_predecessor(spread: str) -> None:
     assert "abc" == env.zones()
 
 
+@pytest.mark.slow
 def test_anti_affinity_of_the_running_pods_rules_their_nodes_out() -> None:
     env = started("abc", scheduling=REQUIRED)
 
@@ -281,6 +282,7 @@ def test_scaling_down_waits_for_a_zone_that_others_fill_only_if_required(
     assert (voters, 6) == (len(env.voters), env.highest_member_id)
 
 
+@pytest.mark.slow
 def test_spread_none_leaves_the_choice_to_the_scheduler() -> None:
     assert started("aaabbbccc", scheduling={"zoneSpread": "None"}).has_majority_zone()
 
@@ -300,7 +302,7 @@ def test_spread_none_leaves_the_choice_to_the_scheduler() -> None:
         (3, "network", False),
     ],
 )
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 def test_new_selector_moves_the_cluster_without_an_outage(
     replicas: int, storage: str, is_copied: bool
 ) -> None:
@@ -348,6 +350,7 @@ def test_pod_stays_until_an_autoscaler_has_added_a_node_for_its_successor(
     assert env.tolerance_min >= 0
 
 
+@pytest.mark.slow
 def test_reverting_a_selector_that_no_node_matches_leaves_nothing_behind() -> None:
     env = started(replicas=1)
     env.edit(scheduling=NEW_POOL)
@@ -415,6 +418,7 @@ def test_only_a_toleration_of_the_spec_is_lost_with_it(source: str, voter: int) 
     assert voter == env.highest_member_id
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("waits", [False, True])
 def test_healthy_reconcile_visits_no_other_node(waits: bool) -> None:
     class Unlisted(dict[str, Node]):
@@ -496,7 +500,7 @@ def test_without_access_to_nodes_pods_are_rendered_and_restarted_as_the_spec_say
 
 @pytest.mark.parametrize("event", ["drained", "deleted"])
 @pytest.mark.parametrize(("storage", "is_replaced"), [("zonal", False), ("driver", True)])
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 def test_volume_of_a_csi_driver_is_local_unless_it_belongs_to_a_zone(
     event: str, storage: str, is_replaced: bool
 ) -> None:

@@ -216,6 +216,7 @@ def test_code_is_void_for_another_object_another_choice_or_later_evidence() -> N
         assert not env.groups
 
 
+@pytest.mark.slow
 def test_primary_that_was_replaced_is_not_restored_by_the_manifest_of_a_standby() -> None:
     env = new_standby(bootstrap={"existingBackups": "Restore"})
     env.namesake = example("find-cluster restorable")

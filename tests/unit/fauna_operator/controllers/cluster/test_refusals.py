@@ -102,7 +102,7 @@ class Governed(ClusterEnvironment):
             self.settle(podDisruptionBudget={"enabled": False}, networkPolicy={"enabled": False})
 
 
-@pytest.mark.sampled(6)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("lost", ["pod", "volume"])
 @pytest.mark.parametrize(("verb", "kind"), WRITES)
 def test_loss_is_repaired_unless_it_needs_the_refused_write(
@@ -132,7 +132,7 @@ def test_loss_is_repaired_unless_it_needs_the_refused_write(
     assert "True" == env.settle()["status"]
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("verb", "kind", "change"),
     [
@@ -170,7 +170,7 @@ def test_refused_write_is_retried_once_in_each_interval_without_a_status_write()
     assert (11, []) == (env.denials, env.log)
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", ["Secret", PVC, "Service"])
 @pytest.mark.parametrize("error", [WebhookDown, WriteTimedOut])
 def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(
@@ -205,6 +205,7 @@ class SlowlyGoverned(Governed):
         super().admit(verb, kind)
 
 
+@pytest.mark.slow
 def test_pods_are_restarted_although_each_dry_run_is_slow(monkeypatch: pytest.MonkeyPatch) -> None:
     env = SlowlyGoverned("Pod", monkeypatch)
     env.denied.clear()
@@ -216,6 +217,7 @@ def test_pods_are_restarted_although_each_dry_run_is_slow(monkeypatch: pytest.Mo
     assert 3 == sum(line.startswith("delete Pod") for line in env.log)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("error", [None, WebhookDown("failed calling webhook")], ids=repr)
 def test_lost_voter_is_replaced_although_each_refusal_is_slow(
     error: OperatorError | None, monkeypatch: pytest.MonkeyPatch
@@ -239,6 +241,7 @@ def test_cluster_scales_down_while_a_member_id_cannot_be_copied() -> None:
     assert 1 == len(env.voters)
 
 
+@pytest.mark.slow
 def test_template_is_rolled_out_when_the_webhook_for_pods_returns() -> None:
     env = Governed("create", "Pod")
     env.error = WebhookDown("failed calling webhook")
@@ -288,7 +291,7 @@ def over_quota(resource: str, requested: str, used: str, limited: str) -> str:
     )
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize(
     "refusal",

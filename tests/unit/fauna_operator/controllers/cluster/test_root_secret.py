@@ -110,6 +110,7 @@ def test_old_secret_overlaps_and_is_then_dropped_without_a_restart(env: Environm
     assert not any(NEW in text for text in (str(env.objects[names.KIND, NAME]), str(env.events)))
 
 
+@pytest.mark.slow
 def test_naming_another_secret_with_no_overlap_revokes_the_old_one(env: Environment) -> None:
     pods = env.pod_uids()
     env.write(NEW, "mine", "k")
@@ -138,6 +139,7 @@ def test_each_previous_secret_keeps_its_own_expiry(env: Environment) -> None:
     assert [NEWER, NEW] == env.settle(1800)
 
 
+@pytest.mark.slow
 def test_members_can_read_the_longest_set(env: Environment, tmp_path: Path) -> None:
     for number in range(PREVIOUS_MAX + 1):
         env.write(f"{NEW}-{number}")

@@ -218,6 +218,7 @@ def test_recreated_resource_adopts_retained_volumes() -> None:
     assert (1, [1, 2, 3]) == (env.bootstrap_count, sorted(env.voters))
 
 
+@pytest.mark.slow
 def test_member_ids_continue_after_those_of_deleted_cluster() -> None:
     """The identity ConfigMap outlives the cluster, so no member name is reused."""
     env = ready_cluster()
@@ -245,6 +246,7 @@ def test_paused_cluster_takes_no_action_but_updates_status() -> None:
     assert ("True", "MemberDown") == conditions(env)["Degraded"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("loss", ["deleted", "emptied"])
 def test_voter_with_lost_volume_is_swapped_for_new_member(loss: str) -> None:
     """The replacement joins as a learner under a new member ID."""
@@ -295,6 +297,7 @@ def test_certificate_that_cannot_be_deleted_does_not_stop_a_replacement(
         assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_lost_volume_is_only_reported_when_self_healing_is_disabled() -> None:
     env = ready_cluster(selfHealing={"enabled": False})
     del env.objects["PersistentVolumeClaim", f"data-{NAME}-2"]
@@ -438,7 +441,7 @@ def image_broken(env: ClusterEnvironment) -> None:
     edit_spec(env, image={"tag": "broken"})
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("change", [scaled, volume_lost, image_changed, image_broken])
 def test_operation_has_same_outcome_after_operator_crash_at_any_write(
     change: Callable[[ClusterEnvironment], None],
@@ -519,6 +522,7 @@ def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> 
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_failed_template_is_retried_by_a_restart() -> None:
     env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     edit_spec(env, image={"tag": "broken"})
@@ -531,6 +535,7 @@ def test_failed_template_is_retried_by_a_restart() -> None:
     assert ["broken"] * 3 == images(env)
 
 
+@pytest.mark.slow
 def test_single_member_is_rolled_back_without_a_leader() -> None:
     env = ready_cluster(
         replicas=1, updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"}
@@ -595,6 +600,7 @@ def test_each_membership_change_records_one_event() -> None:
     assert ["MemberAdded", "MemberReplaced"] == reasons(env)
 
 
+@pytest.mark.slow
 def test_rollout_records_start_finish_and_pause_events() -> None:
     env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     env.events.clear()

@@ -90,6 +90,7 @@ def test_members_keep_their_nodes_after_operator_crash_during_rollout(
         assert (n, running(reference)) == (n, running(env))
 
 
+@pytest.mark.slow
 def test_scale_up_resumes_when_nodes_are_added(crowded: ClusterEnvironment) -> None:
     crowded.nodes = 5
     run(crowded)
@@ -98,6 +99,7 @@ def test_scale_up_resumes_when_nodes_are_added(crowded: ClusterEnvironment) -> N
     assert ("True", "AllMembersReady") == conditions(crowded)["Ready"]
 
 
+@pytest.mark.slow
 def test_replacement_is_scheduled_after_user_deletes_lost_member() -> None:
     """The lost member occupies its node until its PVC and pod are deleted."""
     env = new_environment()

@@ -14,7 +14,7 @@ from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, converge, new_
 SERVICE = f"{NAME}.{NAMESPACE}.svc"
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("host", "is_covered"),
     [

@@ -106,6 +106,7 @@ def test_no_earlier_manifest_changes_the_role_or_the_data(stages: Stages) -> Non
         assert ["AlreadyApplied"] * position == [outcome(env, f"copy-{n}") for n in range(position)]
 
 
+@pytest.mark.slow
 def test_old_requests_have_no_effect_on_a_recreated_standby(stages: Stages) -> None:
     env = new_standby()
     settle(env)
@@ -201,6 +202,7 @@ def test_restore_keeps_the_role_and_seeds_only_a_copy_of_the_source(
     assert (stage == SEEDED and keeps_spec and fault is lose_every_volume) == is_seeded
 
 
+@pytest.mark.slow
 def test_promotion_that_was_not_observed_is_not_replaced_by_the_source(stages: Stages) -> None:
     env = copy.deepcopy(stages[SEEDED][0])
     confirmed(env, "failover", "Failover")
@@ -223,6 +225,7 @@ def test_standby_stays_read_only_if_a_quorum_recovery_loses_its_role() -> None:
     assert ({"recover": "Completed"}, 0) == (env.restores(), env.accepted_writes)
 
 
+@pytest.mark.slow
 def test_seed_is_repeated_until_the_source_has_a_backup() -> None:
     env = new_standby(standby={"source": SOURCE, "delay": "1h"})
     env.job_fails = True
@@ -258,6 +261,7 @@ def test_gap_causes_a_reseed_only_if_that_helps(stages: Stages, *, has_later_bac
     assert 1 == [reason for reason, _ in env.events].count("ReplayStopped")
 
 
+@pytest.mark.slow
 def test_reseed_after_a_gap_is_cancelled_if_the_cluster_is_promoted_first(stages: Stages) -> None:
     env = copy.deepcopy(stages[SEEDED][0])
     set_standby(env, {"source": SOURCE, "autoReseed": {"enabled": True}})
@@ -274,6 +278,7 @@ def test_reseed_after_a_gap_is_cancelled_if_the_cluster_is_promoted_first(stages
     assert env.is_writable
 
 
+@pytest.mark.slow
 def test_lag_is_written_only_when_it_has_changed_noticeably(stages: Stages) -> None:
     env = copy.deepcopy(stages[SEEDED][0])
 

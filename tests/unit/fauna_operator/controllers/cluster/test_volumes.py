@@ -80,6 +80,7 @@ class Cluster:
         ]
 
 
+@pytest.mark.slow
 def test_nearly_full_volume_is_named_while_the_cluster_stays_ready() -> None:
     cluster = Cluster()
 
@@ -128,6 +129,7 @@ def test_refused_writes_are_reported_until_space_returns() -> None:
     assert "Running" == cluster.resource["status"]["phase"]
 
 
+@pytest.mark.slow
 def test_lost_member_is_replaced_while_writes_are_refused() -> None:
     cluster = Cluster()
     cluster.report(1, 2, 3, 4, available_mib=0)
@@ -156,6 +158,7 @@ def test_small_volume_on_a_large_shared_file_system_is_not_nearly_full() -> None
     assert ("True", "SizeMatchesSpec") == conditions(cluster.env)["VolumesReady"]
 
 
+@pytest.mark.slow
 def test_volumes_grow_in_steps_up_to_the_limit_without_changing_the_spec() -> None:
     cluster = Cluster(autoGrow={"limit": "2Gi"})
 
@@ -214,6 +217,7 @@ def test_storage_class_that_cannot_expand_is_reported_and_tried_again(
     assert ["1536Mi"] * 3 == cluster.sizes()
 
 
+@pytest.mark.slow
 def test_lost_quorum_is_reported_at_once_and_lists_members_without_a_volume() -> None:
     env = new_environment(replicas=3)
     reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
@@ -232,6 +236,7 @@ def claims(cluster: Cluster) -> list[dict[str, Any]]:
     return [item for (kind, _), item in cluster.env.objects.items() if kind == PVC]
 
 
+@pytest.mark.slow
 def test_attributes_class_is_set_in_place_and_reported_until_it_applies() -> None:
     cluster = Cluster(volumeAttributesClassName="silver")
     uids = [each["metadata"]["uid"] for each in claims(cluster)]
@@ -249,6 +254,7 @@ def test_attributes_class_is_set_in_place_and_reported_until_it_applies() -> Non
     assert "True" == conditions(cluster.env)["VolumesReady"][0]
 
 
+@pytest.mark.slow
 def test_attributes_class_that_kubernetes_drops_stops_no_repair(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -307,6 +313,7 @@ def driver_error(condition: str) -> dict[str, Any]:
     return {"conditions": [{"type": condition, "status": "True", "message": "too large"}]}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("failure", "reported"),
     [
@@ -352,7 +359,7 @@ def test_expansion_that_waits_for_a_restart_is_reported(
     assert command in cluster.message("VolumesReady")
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "corrected", "requested"),
     [("", "2Gi", "2Gi"), ("", "1Gi", "1025Mi"), ("", "512Mi", "1025Mi"), ("30Ti", "2Gi", "2Gi")],
@@ -383,6 +390,7 @@ def test_lower_request_that_an_older_kubernetes_rejects_is_reported(
     assert ("False", "ResizeRefused") == conditions(cluster.env)["VolumesReady"]
 
 
+@pytest.mark.slow
 def test_new_cluster_gets_the_corrected_size(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster()
     cluster.env = new_environment(replicas=3, storage={"size": "20Ti"})
@@ -398,6 +406,7 @@ def test_new_cluster_gets_the_corrected_size(monkeypatch: pytest.MonkeyPatch) ->
     assert "True" == conditions(cluster.env)["Ready"][0]
 
 
+@pytest.mark.slow
 def test_new_member_gets_the_corrected_size(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster()
     cluster.env.nodes = 3
@@ -414,6 +423,7 @@ def test_new_member_gets_the_corrected_size(monkeypatch: pytest.MonkeyPatch) -> 
     assert "True" == conditions(cluster.env)["Ready"][0]
 
 
+@pytest.mark.slow
 def test_rejected_attributes_class_is_reported_with_the_drivers_error() -> None:
     cluster = Cluster(volumeAttributesClassName="gold")
 
@@ -424,6 +434,7 @@ def test_rejected_attributes_class_is_reported_with_the_drivers_error() -> None:
     assert "too large" in cluster.message("VolumesReady")
 
 
+@pytest.mark.slow
 def test_size_of_the_state_covers_every_member_and_changes_in_steps() -> None:
     cluster = Cluster()
 

@@ -108,6 +108,7 @@ def test_restore_continues_after_the_correction(spared: str, phase: str) -> None
     assert {"back": "Completed"} == env.restores()
 
 
+@pytest.mark.slow
 def test_bootstrap_from_a_backup_continues_after_the_correction() -> None:
     env = restores(bootstrap={"source": fake_restore.EXTERNAL})
     assert "FailedCreate" == conditions(env)["Ready"][1]
@@ -117,6 +118,7 @@ def test_bootstrap_from_a_backup_continues_after_the_correction() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_inspection_of_a_copied_volume_continues_after_the_correction() -> None:
     env = restores()
     old = env.objects.pop((names.KIND, NAME))

@@ -119,7 +119,7 @@ def failed_bootstrap(failure: str, annotations: Object | None = None) -> Restore
     return env
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "correction",
     [

@@ -85,7 +85,7 @@ def adoption_events(env: RestoreEnvironment) -> list[str]:
     return [note for reason, note in env.events if reason == "VolumesAdopted"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 3, 5])
 @pytest.mark.parametrize("bootstrap", [{}, FROM_BACKUP], ids=["empty", "from-backup"])
 def test_recreated_cluster_continues_with_its_data(replicas: int, bootstrap: Object) -> None:
@@ -105,6 +105,7 @@ def test_recreated_cluster_continues_with_its_data(replicas: int, bootstrap: Obj
     assert bool(bootstrap) == ("spec.bootstrap.source is ignored" in event)
 
 
+@pytest.mark.slow
 def test_recreated_cluster_is_never_reported_as_new() -> None:
     env = ready_cluster()
     delete_cluster(env)
@@ -130,6 +131,7 @@ def test_pod_of_deleted_cluster_on_dead_node_delays_only_its_own_member() -> Non
     assert "orders-3 of the deleted FaunaCluster" in ready_message(env)
 
 
+@pytest.mark.slow
 def test_discarding_applies_only_to_the_cluster_that_it_names() -> None:
     env = ready_cluster(replicas=1)
     env.request_restore(EXTERNAL, "back", safetyBackup=False)
@@ -148,6 +150,7 @@ def test_discarding_applies_only_to_the_cluster_that_it_names() -> None:
     assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("copied", [False, True])
 def test_quarantined_volume_is_not_adopted_even_if_it_is_the_only_one(copied: bool) -> None:
     env = ready_cluster(replicas=1)
@@ -167,7 +170,7 @@ def test_quarantined_volume_is_not_adopted_even_if_it_is_the_only_one(copied: bo
     assert [] == adoption_events(env)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("copied", [False, True])
 def test_volumes_of_two_clusters_wait_until_one_is_discarded(copied: bool) -> None:
     env = ready_cluster()
@@ -255,6 +258,7 @@ def test_automatic_restore_of_a_copy_reads_its_own_subfolder() -> None:
     assert 2 == source["incarnation"]
 
 
+@pytest.mark.slow
 def test_restored_status_without_volumes_never_continues_the_original() -> None:
     """Otherwise the automatic restore would start a new incarnation in the original's archive."""
     backup = {"storeRef": store_ref({"s3": {"bucket": "b"}}), "autoRestore": {"enabled": True}}
@@ -291,6 +295,7 @@ def test_copy_that_cannot_be_read_is_not_assumed_to_be_older() -> None:
     assert (("False", "InconsistentVolumes"), []) == (conditions(env)["Ready"], env.pods())
 
 
+@pytest.mark.slow
 def test_one_copy_in_a_running_cluster_is_replaced_and_never_started() -> None:
     env = ready_cluster()
     del env.objects["Pod", f"{NAME}-3"]
@@ -327,7 +332,7 @@ def request_new_cluster(env: RestoreEnvironment, name: str) -> None:
     env.put({"kind": RESTORE, "metadata": metadata, "spec": {"source": EXTERNAL, "target": target}})
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "phase"), [("first", "Completed"), ("other", "Failed")])
 def test_restore_to_new_cluster_never_replaces_retained_data(name: str, phase: str) -> None:
     env = new_environment()
@@ -357,7 +362,7 @@ def pod_uids(env: RestoreEnvironment, *member_ids: int) -> list[str]:
     return [env.objects["Pod", f"{NAME}-{each}"]["metadata"]["uid"] for each in member_ids]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("replaced", [False, True])
 def test_copy_from_an_earlier_resource_never_stops_a_running_cluster(replaced: bool) -> None:
     env = ready_cluster()
@@ -377,6 +382,7 @@ def test_copy_from_an_earlier_resource_never_stops_a_running_cluster(replaced: b
     assert [{"name": f"data-{NAME}-3"}] == status(env)["quarantinedVolumes"], "it must not expire"
 
 
+@pytest.mark.slow
 def test_copy_that_arrives_after_an_empty_cluster_has_started_can_still_be_used() -> None:
     env = ready_cluster(replicas=1)
     saved, cluster_id = env.objects.pop((PVC, f"data-{NAME}-1")), delete_cluster(env)
@@ -397,6 +403,7 @@ def test_copy_that_arrives_after_an_empty_cluster_has_started_can_still_be_used(
     assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
 
 
+@pytest.mark.slow
 def test_copies_that_have_the_labels_of_a_cluster_with_another_name_are_adopted() -> None:
     env = copies("PVCs")
     for member_id in (1, 2, 3):
@@ -499,6 +506,7 @@ def test_cluster_waits_for_the_volumes_that_outlived_its_namespace(
     assert (decision == "bind") == (cluster_id == status(env)["clusterID"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("policy", "claim"), [("Retain", {}), ("Delete", {"uid": "gone"})], ids=["static", "deleted"]
 )

@@ -60,7 +60,7 @@ def test_restore_waits_for_its_code(source: Manifest) -> None:
     assert ({"back": "Completed"}, [1, 2]) == (env.restores(), list(env.groups))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", [True, False])
 def test_consent_says_if_the_cluster_becomes_a_standby(*, standby: bool) -> None:
     env = awaiting({**EXTERNAL, "standby": standby})
@@ -68,7 +68,7 @@ def test_consent_says_if_the_cluster_becomes_a_standby(*, standby: bool) -> None
     assert standby == ("read-only standby" in restore_status(env, "back")["consent"]["message"])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @SOURCES
 @pytest.mark.parametrize("phase", ["", "AwaitingConsent", "Accepted"])
 def test_copy_of_a_confirmed_restore_never_runs(source: Manifest, phase: str) -> None:
@@ -82,7 +82,7 @@ def test_copy_of_a_confirmed_restore_never_runs(source: Manifest, phase: str) ->
     assert_refused(env, "create another")
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @SOURCES
 @pytest.mark.parametrize("phase", ["AwaitingConsent", "Accepted"])
 def test_confirmed_restore_does_not_start_after_its_deadline(source: Manifest, phase: str) -> None:
@@ -93,6 +93,7 @@ def test_confirmed_restore_does_not_start_after_its_deadline(source: Manifest, p
     assert_refused(env, "could not start by")
 
 
+@pytest.mark.slow
 def test_unconfirmed_restore_is_refused_by_the_cluster_controller_too() -> None:
     env = awaiting(EXTERNAL)
     env.objects[RESTORE, "back"]["status"]["phase"] = "Accepted"

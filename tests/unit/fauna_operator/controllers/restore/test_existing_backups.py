@@ -76,7 +76,7 @@ def test_store_that_the_predecessor_had_left_is_not_restored_without_consent() -
     assert not any(kind == PVC for kind, _ in env.objects)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("evidence", "reason"),
     [({}, "DataLossNotConfirmed"), ({"has_moved": True}, "RoleNotConfirmed")],
@@ -128,7 +128,7 @@ def test_check_is_repeated_with_a_backoff_until_the_store_can_be_read(policy: st
     assert "AllMembersReady" == conditions(env)["Ready"][1]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["Restore", "Ignore"])
 def test_stopped_cluster_follows_a_changed_policy(policy: str) -> None:
     env = run("Stop", {"state": "found"})

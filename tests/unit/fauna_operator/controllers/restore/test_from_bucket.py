@@ -83,6 +83,7 @@ def ready_message(env: RestoreEnvironment) -> str:
     return str(next(each["message"] for each in found if each["type"] in ("Ready", "Suspended")))
 
 
+@pytest.mark.slow
 def test_latest_is_selected_once_and_every_job_restores_that_point() -> None:
     env = ready_cluster()
     env.request_restore({"storeRef": store_ref(STORAGE)}, "back", safetyBackup=False)
@@ -96,6 +97,7 @@ def test_latest_is_selected_once_and_every_job_restores_that_point() -> None:
     assert ("b1", str(RESTORED_LAST)) == (flags["--backup-id"], flags["--target-index"])
 
 
+@pytest.mark.slow
 def test_target_time_is_not_widened_to_the_end_of_its_log_entry() -> None:
     """The selected entry may also hold the transaction that the restore is meant to undo."""
     env = ready_cluster()
@@ -108,6 +110,7 @@ def test_target_time_is_not_widened_to_the_end_of_its_log_entry() -> None:
     assert "--target-index" not in flags
 
 
+@pytest.mark.slow
 def test_restore_job_reads_the_subfolder_in_which_the_backup_was_found() -> None:
     env = ready_cluster()
     env.newest_subfolder = "copy-1"
@@ -118,6 +121,7 @@ def test_restore_job_reads_the_subfolder_in_which_the_backup_was_found() -> None
     assert ["file:///backups", "file:///backups/copy-1"] == stores
 
 
+@pytest.mark.slow
 def test_new_cluster_is_created_with_the_selected_point() -> None:
     env = RestoreEnvironment()
     source = {"storeRef": store_ref(STORAGE), "clusterName": "old", "targetTime": "latest"}
@@ -308,7 +312,7 @@ def automatic() -> RestoreEnvironment:
     return ready_cluster(replicas=3, backup=AUTOMATIC)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "message"),
     [
@@ -352,7 +356,7 @@ def test_volume_that_reappears_cancels_the_restore_until_it_is_gone(
     assert tick_until(env, lambda: "Completed" in env.restores().values())
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("steps", "restores"),
     [

@@ -76,6 +76,7 @@ def test_recovery_from_one_survivor_scales_back_to_three() -> None:
     )
 
 
+@pytest.mark.slow
 def test_recovery_reports_possible_data_loss_as_a_time_range() -> None:
     env = ready_cluster()
     operator = Operator(env)
@@ -97,6 +98,7 @@ def test_recovery_reports_possible_data_loss_as_a_time_range() -> None:
     assert f"any writes between {loss['after']} and {loss['until']} are lost" in reported["message"]
 
 
+@pytest.mark.slow
 def test_restore_assigns_no_id_that_is_listed_for_replacement() -> None:
     env = ready_cluster()
     env.objects["FaunaCluster", NAME]["spec"]["replaceMembers"] = [4, 6]
@@ -185,6 +187,7 @@ async def ticks(operator: Operator, count: int) -> None:
         await operator.tick()
 
 
+@pytest.mark.slow
 def test_members_restart_when_quota_rejects_restore_volume() -> None:
     env = ready_cluster()
 
@@ -258,6 +261,7 @@ def test_bootstrap_from_backup_survives_operator_crash(writes: int) -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_restore_rejects_safety_backup_of_earlier_restore_with_same_name() -> None:
     """That backup lacks everything written since the first attempt."""
     env = ready_cluster()
@@ -277,6 +281,7 @@ def test_restore_rejects_safety_backup_of_earlier_restore_with_same_name() -> No
     assert 1 == env.current_incarnation()
 
 
+@pytest.mark.slow
 def test_recovery_waits_for_members_whose_nodes_are_rebooting() -> None:
     """Their volumes may hold more entries than the survivor's."""
     env = ready_cluster()
@@ -304,6 +309,7 @@ def test_recovery_waits_for_members_whose_nodes_are_rebooting() -> None:
     assert ([1, 2, 3], 1) == (voters(env), env.current_incarnation())
 
 
+@pytest.mark.slow
 def test_recreated_resource_keeps_orphaned_pods_instead_of_restoring() -> None:
     """The backup in `spec.bootstrap` is older than the data of the running members."""
     bootstrap = {"source": EXTERNAL, "timeout": "1h"}
@@ -322,6 +328,7 @@ def test_recreated_resource_keeps_orphaned_pods_instead_of_restoring() -> None:
     assert [uid] == [owner["uid"] for owner in pod["ownerReferences"]]
 
 
+@pytest.mark.slow
 def test_failed_restore_job_leaves_cluster_unchanged() -> None:
     env = ready_cluster()
     env.job_fails = True
@@ -540,6 +547,7 @@ def test_second_recovery_supersedes_first_after_quorum_loss_during_scale_up() ->
     assert 3 == len(voters(env))
 
 
+@pytest.mark.slow
 def test_new_cluster_ignores_pods_and_certificates_of_deleted_one() -> None:
     """They still exist until the garbage collector removes them."""
     env = ready_cluster()

@@ -89,7 +89,7 @@ def phase(env: StandbyEnvironment) -> str:
     return str(env.change_status("r").get("phase", "Pending"))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @every_operation
 def test_request_runs_once_with_consent_and_reports_every_phase(
     starts: Starts, operation: str
@@ -112,7 +112,7 @@ def test_request_runs_once_with_consent_and_reports_every_phase(
     assert [] == env.objects[KIND, "r"]["metadata"]["finalizers"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @every_operation
 def test_copy_never_runs_whatever_became_of_the_original(starts: Starts, operation: str) -> None:
     """The copy is that of Git, or that of a restore tool, which also brings back the status."""
@@ -132,7 +132,7 @@ def test_copy_never_runs_whatever_became_of_the_original(starts: Starts, operati
     assert 6 == len(seen)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @every_operation
 def test_deletion_cancels_exactly_until_the_point_of_no_return(
     starts: Starts, operation: str
@@ -147,7 +147,7 @@ def test_deletion_cancels_exactly_until_the_point_of_no_return(
         assert (KIND, "r") not in env.objects
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @every_operation
 def test_stale_read_cannot_commit_a_deleted_request(starts: Starts, operation: str) -> None:
     *_, env = (each for each in steps(starts[operation], operation) if phase(each) == "Preparing")
@@ -161,7 +161,7 @@ def test_stale_read_cannot_commit_a_deleted_request(starts: Starts, operation: s
     assert changes(starts[operation]) == changes(env)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @every_operation
 def test_request_does_not_run_when_the_operator_returns_after_a_month(
     starts: Starts, operation: str
@@ -176,7 +176,7 @@ def test_request_does_not_run_when_the_operator_returns_after_a_month(
         assert (expected, changes(starts[operation])) == (outcome(env, "r"), changes(env))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("obstructed", "expected"), [("Preparing", "NoProgress"), ("Committing", "NotCommitted")]
 )
@@ -196,6 +196,7 @@ def test_abandoned_promotion_does_not_run_when_the_store_returns(
     assert (expected, False) == (outcome(env, "r"), env.is_writable)
 
 
+@pytest.mark.slow
 def test_reseed_that_has_expired_does_not_run_when_the_store_returns(starts: Starts) -> None:
     env = copy.deepcopy(starts["Reseed"])
     env.unreadable = True
@@ -207,6 +208,7 @@ def test_reseed_that_has_expired_does_not_run_when_the_store_returns(starts: Sta
     assert (["Failed"], 1) == (list(env.restores().values()), env.current_incarnation())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Crash, Unreachable])
 @pytest.mark.parametrize(
     ("operation", "stride"),
@@ -409,6 +411,7 @@ def test_only_one_of_two_confirmed_requests_runs(starts: Starts) -> None:
     assert changes(starts["Failover"]) + 1 == changes(env)
 
 
+@pytest.mark.slow
 def test_restore_supersedes_a_request_that_is_committing(starts: Starts) -> None:
     env = copy.deepcopy(starts["Failover"])
     confirmed(env, "r", "Failover")
@@ -453,6 +456,7 @@ def test_request_that_cannot_run_now_is_refused(
     assert message in env.change_status("r")["message"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("force", [True, False])
 def test_demotion_needs_a_working_archive_or_force(starts: Starts, *, force: bool) -> None:
     env = copy.deepcopy(starts["Demote"])
@@ -477,6 +481,7 @@ def test_undo_skips_the_check_of_the_store_only_without_a_source(
     assert has_source != env.promotion_requests[-1]["force"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("operation", ["UndoDemotion", "Failover"])
 def test_source_whose_store_is_missing_does_not_count_as_no_source(
     starts: Starts, operation: str

@@ -169,7 +169,7 @@ def test_memberships_take_turns_with_the_index_of_a_filter(
     assert app.work(text).keys <= 3 * min(before.keys, app.work(text, "admin").keys) + KEYS_CONSTANT
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("number", range(len(TESTS)))
 @pytest.mark.parametrize("values", ["", "; values [.x]"])
 def test_repeated_exact_lookups_stay_cheap_with_the_index_of_a_role(
@@ -205,6 +205,7 @@ def test_equivalent_queries_have_similar_costs() -> None:
                 assert work.keys <= 2 * best.keys + KEYS_CONSTANT, (seed, text)
 
 
+@pytest.mark.slow
 def test_each_form_that_scans_gets_a_hint_with_the_cause() -> None:
     app = Application(Random(0), [], ["terms [.kind]"])
     parts = str.maketrans({"S": "C.all()", "P": ".post == 'none'", "Q": ".x < 0"})

@@ -280,7 +280,7 @@ CHANGES = {
 }
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 def test_warm_plan_follows_a_change_of_the_schema_or_the_privileges(change: str) -> None:
     store = new_store()
@@ -324,7 +324,7 @@ def is_within(inner: ReadSet, outer: ReadSet) -> bool:
     )
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["@role/Every", *RESTRICTED[::2]])
 def test_read_set_is_within_that_of_planning_with_the_values(store: EngineStore, who: str) -> None:
     rng = Random(0)
@@ -348,7 +348,7 @@ def test_proof_for_an_empty_lookup_reads_only_what_a_call_of_the_index_reads() -
     assert called == filtered
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [*(f"write({n})" for n in (0, 2, 3, 4)), "C(0)!.delete()"])
 def test_write_that_changes_a_prepared_result_conflicts(write: str) -> None:
     store = new_store()
@@ -449,6 +449,7 @@ def test_plan_names_the_cause_if_it_is_not_prepared(
     assert {cause} == causes(store, text, who)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("who", ["admin", "@doc/Owner/1"])
 def test_hints_are_those_of_planning_with_the_values(store: EngineStore, who: str) -> None:
     sources = [*SETS, "C.where(.other == 1)", "C.where(.a == x && .other == 1)", "C.all()"]

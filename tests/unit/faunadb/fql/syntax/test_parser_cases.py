@@ -29,6 +29,7 @@ def cases(table: str) -> list[Any]:
     ]
 
 
+@pytest.mark.sampled(59)
 @pytest.mark.parametrize(("table", "case"), [case for table in PARSERS for case in cases(table)])
 def test_text_parses_to_expected_tree_or_errors(
     table: str, case: dict[str, Any], sexpr: Any, problems: Any
@@ -53,7 +54,7 @@ def test_path_parses_to_expected_parts_or_errors(
     assert case.get(table, case.get("error")) == actual
 
 
-@pytest.mark.sampled(100)
+@pytest.mark.sampled(38)
 @pytest.mark.parametrize(
     ("table", "case"),
     [case for table in ("query", "type", "schema_type") for case in cases(table)],

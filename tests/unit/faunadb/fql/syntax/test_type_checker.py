@@ -54,6 +54,7 @@ def check(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
     return type_query(request.text, types, schema)
 
 
+@pytest.mark.sampled(36)
 @pytest.mark.parametrize("case", TABLE, ids=[case["text"] for case in TABLE])
 def test_query_has_expected_static_type_or_errors(case: dict[str, Any]) -> None:
     try:
@@ -93,7 +94,7 @@ SUCCESSFUL_CASES = [
 ]
 
 
-@pytest.mark.sampled(130)
+@pytest.mark.sampled(32)
 @pytest.mark.parametrize(("topic", "case"), SUCCESSFUL_CASES)
 def test_successful_specification_queries_pass_the_type_check(topic: Topic, case: Case) -> None:
     database, numbers = RealStore(), itertools.count(1)

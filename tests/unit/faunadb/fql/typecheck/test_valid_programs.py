@@ -119,6 +119,7 @@ FORMS = [
 ]
 
 
+@pytest.mark.slow
 def test_masking_of_literals_changes_no_response(monkeypatch: pytest.MonkeyPatch) -> None:
     rng = Random(0)
     texts = [

@@ -88,6 +88,7 @@ def test_node_of_local_volume_is_read_only_for_unready_members(
     assert {1: None, 2: expected, 3: None} == found
 
 
+@pytest.mark.slow
 def test_node_readiness_hostname_zone_and_taint_are_parsed() -> None:
     env = converged()
     env.put(

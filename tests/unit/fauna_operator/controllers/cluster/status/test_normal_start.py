@@ -149,6 +149,7 @@ def test_scale_up_that_cannot_continue_is_degraded() -> None:
     assert "VotersMissing" == find_condition(cluster.statuses[-1], "Degraded")["reason"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_cluster_stays_ready_while_its_template_is_recorded(replicas: int) -> None:
     env = new_environment(replicas=replicas)

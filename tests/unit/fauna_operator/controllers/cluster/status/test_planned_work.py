@@ -174,7 +174,7 @@ def miss_kubernetes(run: Run) -> None:
     run.operator.on_error(Blocked(Reason.RECONCILE_FAILED, "the API server is unavailable"))
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("miss", [miss_leader, miss_all_members, miss_kubernetes])
 @pytest.mark.parametrize("operation", by_effort(["3 to 5", "restore of 3"], list(OPERATIONS)))
 def test_missed_observation_at_any_step_reports_no_fault(
@@ -208,7 +208,7 @@ def test_idle_cluster_keeps_its_conditions_until_the_silence_lasts(replicas: int
     assert {"Unavailable", "Available/Unreachable", "QuorumLost"} == run.env.reported
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("operation", ["3 to 4", "3 to 5", "5 to 3"])
 @pytest.mark.parametrize(
     ("lost", "expected"), [({2}, "Degraded/MemberDown"), ({1, 2, 3}, "QuorumLost")]
@@ -226,6 +226,7 @@ def test_lost_voters_are_reported_at_any_step_of_scaling(
         assert expected in branch.env.reported
 
 
+@pytest.mark.slow
 def test_lost_read_replica_is_degraded_until_its_successor_has_joined() -> None:
     run = Run(settled(4))
     run.env.destroy_volume(4)
@@ -257,7 +258,7 @@ def test_downtime_of_a_restore_names_the_restore() -> None:
     assert "stopped the members for the FaunaRestore back" in message
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("order", list(permutations([1, 2, 3])), ids=str)
 def test_members_may_stop_for_a_restore_in_any_order(order: tuple[int, ...]) -> None:
     run = restore(3)
@@ -279,6 +280,7 @@ def interrupted_restore(replicas: int, member_id: int, error: OperatorError) -> 
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "member_id"), [(3, 2), (3, 3), (4, 4), (5, 3), (5, 5)])
 def test_restore_that_stops_the_members_in_two_steps_reports_no_fault(
     replicas: int, member_id: int
@@ -321,6 +323,7 @@ def miss_observations(run: Run) -> None:
     run.step(DELETION_S_MAX)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "block", [pause, refuse_deletion, lose_node, delete_node, take_too_long, miss_observations]
 )
@@ -351,6 +354,7 @@ def test_node_that_is_out_of_service_does_not_block_a_restore() -> None:
     assert "is stopping the members for the FaunaRestore back" in message
 
 
+@pytest.mark.slow
 def test_restore_is_degraded_if_the_empty_members_never_start() -> None:
     run = restore(3)
     run.env.unschedulable = {5, 6}
@@ -369,7 +373,7 @@ def test_failed_restore_is_reported() -> None:
     assert {"RestoreFailed", "QuorumLost"} <= run.env.reported
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("operation", "pods", "expected"),
     [
@@ -394,6 +398,7 @@ def test_pods_are_created_together_and_reported_if_they_never_start(
     assert expected <= run.env.reported
 
 
+@pytest.mark.slow
 def test_restored_member_gets_a_node_before_the_empty_ones() -> None:
     run = restore(3)
 
@@ -411,6 +416,7 @@ def test_member_without_a_node_does_not_hold_up_the_next() -> None:
     assert "Degraded/VotersMissing" in run.env.reported
 
 
+@pytest.mark.slow
 def test_old_volume_that_appears_during_a_restore_is_quarantined() -> None:
     run = restore(3)
     kind = "PersistentVolumeClaim"
@@ -429,6 +435,7 @@ def test_old_volume_that_appears_during_a_restore_is_quarantined() -> None:
     assert [4, 6, 7] == voters(run.env)
 
 
+@pytest.mark.slow
 def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
     run = restore(3)
     run.until(lambda: find_condition(run.status, "Available", "False"))
@@ -439,6 +446,7 @@ def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
     assert set() == run.env.reported
 
 
+@pytest.mark.slow
 def test_restore_whose_job_cannot_start_is_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
     run = restore(3)
     run.until(lambda: find_condition(run.status, "Available", "False"))
@@ -461,6 +469,7 @@ def test_restore_whose_job_cannot_start_is_an_outage(monkeypatch: pytest.MonkeyP
     assert str(problem) in find_condition(run.status, "Ready")["message"]
 
 
+@pytest.mark.slow
 def test_restore_whose_members_never_stop_is_an_outage() -> None:
     run = restore(3)
     run.env.kubelet_down = {1, 2, 3}
@@ -474,6 +483,7 @@ def test_restore_whose_members_never_stop_is_an_outage() -> None:
     assert "Unavailable" in run.env.reported
 
 
+@pytest.mark.slow
 def test_restore_that_is_paused_without_members_is_an_outage() -> None:
     run = restore(3)
     run.until(lambda: run.env.current_incarnation() == 2)
