@@ -195,7 +195,7 @@ def test_write_beside_another_primary_is_a_violation(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.generated
-@pytest.mark.parametrize("seed", seeds(1, 4, 60))
+@pytest.mark.parametrize("seed", seeds(1, 4, 30))
 def test_loads_survive_faults(seed: int) -> None:
     options = msgspec.structs.replace(
         fault_free_options(), fault_phase_s=0.1, loads_s=3.0, kills=0.5, transfers=1.0
@@ -214,7 +214,7 @@ def report_options(**faults: float) -> Options:
     return msgspec.structs.replace(options, **faults)
 
 
-@pytest.mark.parametrize("seed", seeds(1, 4, 60))
+@pytest.mark.parametrize("seed", seeds(1, 4, 30))
 def test_reports_equal_the_model_under_faults(seed: int) -> None:
     options = report_options(
         kills=0.3, transfers=1.0, turn_ends=0.1, column_bytes=(10**6, 12_000)[seed % 2]

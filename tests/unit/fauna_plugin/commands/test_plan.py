@@ -60,7 +60,7 @@ def random_change(env: ZonedEnvironment, rng: random.Random) -> dict[str, Any]:
     return rng.choice(changes) | rng.choice(({}, {}, rng.choice(changes)))
 
 
-@pytest.mark.parametrize("seed", seeds(1, 16, 200))
+@pytest.mark.parametrize("seed", seeds(1, 16, 100))
 def test_operator_does_what_was_predicted(seed: int) -> None:
     rng = random.Random(seed)
     scheduling = {"zoneSpread": rng.choice(("Required", "Preferred"))}

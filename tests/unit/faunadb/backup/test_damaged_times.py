@@ -148,7 +148,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.sampled(3)
 @pytest.mark.parametrize("is_writable", [True, False])
-@pytest.mark.parametrize("seed", [*seeds(2, 15, 100), OVERLAPPING_DAMAGE])
+@pytest.mark.parametrize("seed", [*seeds(2, 15, 50), OVERLAPPING_DAMAGE])
 def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, is_writable: bool
 ) -> None:

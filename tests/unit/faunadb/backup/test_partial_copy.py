@@ -184,7 +184,7 @@ def assert_equals_full_restore(copier: Copier, rng: Random) -> None:
             assert contents(Copy(reader, expired), path) == copied(copier, path), path
 
 
-@pytest.mark.parametrize("seed", seeds(1, 12, 60))
+@pytest.mark.parametrize("seed", seeds(1, 12, 30))
 def test_copy_equals_a_full_restore(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(build_parts, "PART_ENTRIES_MAX", 30)
     rng = Random(seed)

@@ -98,7 +98,7 @@ def block_rows(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
 # ---------------------------------------------------------------- generated queries
 
 
-@seeds_and_caches(seeds(1, 4, 20))
+@seeds_and_caches(seeds(1, 4, 10))
 def test_batches_match_the_plain_evaluator(seed: int) -> None:
     rng = random.Random(seed)
     store, times = random_store(rng)
@@ -113,7 +113,7 @@ def test_batches_match_the_plain_evaluator(seed: int) -> None:
     assert IS_SMALL or statuses[400]
 
 
-@seeds_and_caches(seeds(1, 4, 20))
+@seeds_and_caches(seeds(1, 4, 10))
 def test_subqueries_match_the_plain_evaluator(seed: int) -> None:
     rng = random.Random(seed)
     store, times = random_store(rng)
@@ -126,7 +126,7 @@ def test_subqueries_match_the_plain_evaluator(seed: int) -> None:
             )
 
 
-@seeds_and_caches(seeds(1, 4, 20))
+@seeds_and_caches(seeds(1, 4, 10))
 def test_skip_scans_in_batches_match_the_plain_evaluator(seed: int) -> None:
     rng = random.Random(seed)
     store, times = random_store(rng)

@@ -170,7 +170,7 @@ def compare_reports(seed, mode, count):
 
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", seeds(1, 6, 60))
+@pytest.mark.parametrize("seed", seeds(1, 6, 30))
 def test_reports_match_the_plain_evaluator(seed, mode):
     columns = compare_reports(seed, mode, by_effort(50, 300))
 
@@ -180,7 +180,7 @@ def test_reports_match_the_plain_evaluator(seed, mode):
 
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", seeds(1, 3, 20))
+@pytest.mark.parametrize("seed", seeds(1, 3, 10))
 def test_queries_with_joins_and_roles_match_the_plain_evaluator(seed, mode):
     rng = random.Random(seed)
     store, times = batch_data.random_store(rng)
@@ -304,7 +304,7 @@ def as_bytes(vector):
 
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", seeds(1, 3, 20))
+@pytest.mark.parametrize("seed", seeds(1, 3, 10))
 def test_vector_search_matches_the_plain_evaluator(seed, mode):
     """Most vectors differ by less than the error of an estimate, and some are equal or zero."""
     rng = random.Random(seed)

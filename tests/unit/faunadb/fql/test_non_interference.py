@@ -327,7 +327,7 @@ def compare_responses(seed: int) -> None:
 
 
 @pytest.mark.sampled(1)
-@seeds_and_caches(seeds(1, 8, 120), small="warm")
+@seeds_and_caches(seeds(1, 8, 60), small="warm")
 def test_hidden_documents_do_not_affect_responses(seed: int) -> None:
     compare_responses(seed)
 

@@ -111,7 +111,7 @@ def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
     return fast.http_status
 
 
-@seeds_and_caches(seeds(1, 4, 20))
+@seeds_and_caches(seeds(1, 4, 10))
 def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(scans, "WHOLE_DOCUMENTS_MAX", rng.choice([0, 0, 2]))

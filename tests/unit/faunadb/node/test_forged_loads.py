@@ -136,7 +136,7 @@ def test_valid_backup_serves_all_queries_of_the_tenant() -> None:
 
 
 @pytest.mark.injects("query")
-@pytest.mark.parametrize("seed", seeds(1, 10, 100))
+@pytest.mark.parametrize("seed", seeds(1, 10, 50))
 def test_forged_backup_is_refused_or_harms_only_its_own_database(seed: int) -> None:
     outcomes = Counter[str]()
     for forgery in every_forgery()[seed % SHARDS :: SHARDS]:

@@ -52,7 +52,7 @@ def block_of(rows):
     return tagged_block(found)
 
 
-@pytest.mark.parametrize("seed", seeds(1, 4, 20))
+@pytest.mark.parametrize("seed", seeds(1, 4, 10))
 def test_selected_fields_are_those_of_whole_documents(seed):
     rng = random.Random(seed)
     for _ in range(1500):

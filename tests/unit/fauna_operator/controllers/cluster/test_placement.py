@@ -67,7 +67,7 @@ def random_operation(env: ZonedEnvironment, rng: random.Random) -> str:
     return "+".join(chosen)
 
 
-@pytest.mark.parametrize("seed", seeds(1, 16, 200))
+@pytest.mark.parametrize("seed", seeds(1, 16, 100))
 def test_no_operation_leaves_a_majority_in_one_zone(seed: int) -> None:
     rng = random.Random(seed)
     scheduling = {

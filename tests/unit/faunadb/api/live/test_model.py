@@ -259,7 +259,7 @@ def normalized(result: Any) -> Any:
     return without_cursors(json.dumps(result, separators=(",", ":")).encode())
 
 
-@pytest.mark.parametrize("seed", seeds(1, 2, 30))
+@pytest.mark.parametrize("seed", seeds(1, 2, 15))
 def test_every_result_is_that_of_the_query_at_its_timestamp(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

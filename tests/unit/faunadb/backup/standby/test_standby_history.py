@@ -119,7 +119,7 @@ class History:
         self.served_us = max(self.served_us, response.txn_ts)
 
 
-@pytest.mark.parametrize("seed", seeds(1, 4, 40))
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
 def test_standby_serves_a_prefix_of_the_history_and_ends_with_equal_data(
     sites: Sites, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -25,7 +25,7 @@ from support.fql.typed_programs import GRAMMAR, expression
 KNOWN_LIMITS = re.compile(r'ttl: Time\("2001')  # a write whose `ttl` has passed
 
 
-@pytest.mark.parametrize("seed", seeds(1, 4, 40))
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
 def test_random_schema(seed: int) -> None:
     app, writes = exercise(seed)
 

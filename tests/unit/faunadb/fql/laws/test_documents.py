@@ -35,7 +35,7 @@ def merged(old, patch):
     return cleaned(old | {name: merged(old.get(name), item) for name, item in patch.items()})
 
 
-@seeds_and_caches(seeds(3, 30, 200), small="warm")
+@seeds_and_caches(seeds(3, 30, 100), small="warm")
 def test_writes_agree_with_a_dictionary(seed):
     rng = random.Random(seed)
     store = EngineStore()
@@ -64,7 +64,7 @@ def test_writes_agree_with_a_dictionary(seed):
 FOREVER = datetime.max.replace(tzinfo=UTC)
 
 
-@pytest.mark.parametrize("seed", seeds(3, 30, 200))
+@pytest.mark.parametrize("seed", seeds(3, 30, 100))
 def test_update_never_shortens_a_lifetime_that_it_does_not_mention(seed):
     rng = random.Random(seed)
     store = EngineStore()

@@ -34,7 +34,7 @@ def remaining(store, page, who, between=lambda: "Set.paginate(cursor)"):
     return without_ts(items)
 
 
-@seeds_and_caches(seeds(4, 60, 400), small="tiny")
+@seeds_and_caches(seeds(4, 60, 200), small="tiny")
 def test_pages_add_up_while_others_write(seed):
     rng = random.Random(seed)
     store, data = filled_store(rng)

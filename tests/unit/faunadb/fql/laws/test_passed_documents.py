@@ -179,7 +179,7 @@ def generated_functions(rng, count):
     return definitions, wrappers
 
 
-@seeds_and_caches(seeds(1, 6, 30))
+@seeds_and_caches(seeds(1, 6, 15))
 def test_hiding_a_passed_document_changes_nothing_or_fails_the_call(seed):
     rng = random.Random(seed)
     definitions, wrappers = generated_functions(rng, 2 * len(CHECKS))

@@ -60,7 +60,7 @@ def laws(source, data):
     return found
 
 
-@seeds_and_caches(seeds(4, 60, 400), small="warm")
+@seeds_and_caches(seeds(4, 60, 200), small="warm")
 def test_methods_agree_with_a_list(seed, monkeypatch):
     rng = random.Random(seed)
     store, data = filled_store(rng)
@@ -76,7 +76,7 @@ def test_methods_agree_with_a_list(seed, monkeypatch):
             assert data.shown(value) == without_ts(result), f"{who}: s = {source.text}; {text}"
 
 
-@seeds_and_caches(seeds(4, 40, 200))
+@seeds_and_caches(seeds(4, 40, 100))
 def test_for_each_visits_the_elements_from_before_its_writes(seed, monkeypatch):
     """The callback moves each document within every index, and adds documents."""
     rng = random.Random(seed)

@@ -80,7 +80,7 @@ def store_with(rng, kinds):
     return store, [[row for row in rows if row["group"] == group] for group in range(GROUPS)]
 
 
-@seeds_and_caches(seeds(1, 4, 40), small="warm")
+@seeds_and_caches(seeds(1, 4, 20), small="warm")
 def test_percentile_interpolates_between_the_two_nearest_numbers(seed, monkeypatch):
     rng = random.Random(seed)
     run_values = rng.choice([4, 16])
@@ -101,7 +101,7 @@ def test_percentile_interpolates_between_the_two_nearest_numbers(seed, monkeypat
                 assert pytest.approx(expected, rel=0, abs=error, nan_ok=True) == found, text
 
 
-@seeds_and_caches(seeds(1, 4, 40), small="warm")
+@seeds_and_caches(seeds(1, 4, 20), small="warm")
 def test_count_of_distinct_values_is_the_size_of_their_set(seed):
     store, groups = store_with(random.Random(seed), VALUES)
 

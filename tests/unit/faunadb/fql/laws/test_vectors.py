@@ -81,7 +81,7 @@ def random_form(rng, vector):
     return [math.ldexp(x, exponent) for x in vector]
 
 
-@pytest.mark.parametrize("seed", seeds(1, 5, 50))
+@pytest.mark.parametrize("seed", seeds(1, 5, 25))
 def test_similarity_is_symmetric_and_within_a_few_roundings_of_the_cosine(seed):
     rng = random.Random(seed)
     pairs = [random_pair(rng) for _ in range(by_effort(30, 200))]

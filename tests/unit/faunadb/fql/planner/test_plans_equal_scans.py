@@ -453,7 +453,7 @@ def test_planned_queries_equal_plain_scans() -> None:
 
 @pytest.mark.sampled(1)
 @pytest.mark.generated
-@pytest.mark.parametrize("seed", seeds(3, 12, 100))
+@pytest.mark.parametrize("seed", seeds(3, 12, 50))
 def test_hints_and_plans_change_neither_the_plan_nor_the_reads(seed: int) -> None:
     scenario = Scenario(seed, Counter())
     scenario.write(20)

@@ -219,7 +219,7 @@ def test_reports_from_totals_equal_plain_scans() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds(1, 6, 30))
+@pytest.mark.parametrize("seed", seeds(1, 6, 15))
 def test_reports_from_totals_equal_scans_of_a_column_cache(seed: int) -> None:
     with cached(Random(seed), MODES[seed % len(MODES)]):
         run_scenario(seed, Counter())

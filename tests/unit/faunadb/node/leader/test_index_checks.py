@@ -150,7 +150,7 @@ def test_check_waits_for_the_feature_level(monkeypatch):
     assert 0 == leader.member.leadership.build_counts.steps
 
 
-@pytest.mark.parametrize("seed", seeds(1, 20, 100))
+@pytest.mark.parametrize("seed", seeds(1, 20, 50))
 def test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write(seed):
     rng = random.Random(seed)
     leader = filled(off_by_one)

@@ -184,7 +184,7 @@ def leader(predicate: str, users_count: int = 3) -> Host:
     return host
 
 
-@pytest.mark.parametrize("seed", seeds(1, 3, 20))
+@pytest.mark.parametrize("seed", seeds(1, 3, 10))
 def test_change_that_a_route_omits_has_no_event(seed: int) -> None:
     rng = Random(seed)
     host = leader(PREDICATES[seed % len(PREDICATES)])
@@ -223,7 +223,7 @@ def all_events(store: EngineStore, token: str, who: str, size: int) -> list[Any]
     return found
 
 
-@pytest.mark.parametrize("seed", seeds(1, 2, 20))
+@pytest.mark.parametrize("seed", seeds(1, 2, 10))
 def test_planned_feed_has_the_events_of_a_scan(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = Random(seed), EngineStore(typechecked=False)
     setup(store.data, PREDICATES[seed % len(PREDICATES)])

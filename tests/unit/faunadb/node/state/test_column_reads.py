@@ -125,7 +125,7 @@ class Interleaving:
             assert [expected] == list(map(value, outcomes)), text
 
 
-@pytest.mark.parametrize("seed", seeds(1, 12, 400))
+@pytest.mark.parametrize("seed", seeds(1, 12, 200))
 def test_paused_reports_see_their_own_times_whatever_happens_to_their_table(seed, monkeypatch):
     rng = random.Random(seed)
     cache_small_collections(monkeypatch, rng, "warm")

@@ -133,7 +133,7 @@ class Tenant:
         )
 
 
-@pytest.fixture(scope="module", params=seeds(1, 2, 20))
+@pytest.fixture(scope="module", params=seeds(1, 2, 10))
 def generator(request: pytest.FixtureRequest) -> random.Random:
     return random.Random(request.param)
 

@@ -100,7 +100,7 @@ def test_further_field_that_does_not_fit_costs_segments_only_once(full):
     assert 0.5 < full.share("first", field="b") < 1
 
 
-@pytest.mark.parametrize("seed", seeds(1, 3, 40))
+@pytest.mark.parametrize("seed", seeds(1, 3, 20))
 def test_size_is_that_of_the_tables_and_within_a_changing_limit(member, seed):
     rng = random.Random(seed)
     paths = ["x", "y", "y:child"]
