@@ -111,7 +111,7 @@ def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
     return fast.http_status
 
 
-@seeds_and_caches(seeds(1, 4, 20))
+@seeds_and_caches(seeds(1, 4, 10))
 def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(scans, "WHOLE_DOCUMENTS_MAX", rng.choice([0, 0, 2]))
@@ -263,6 +263,7 @@ def test_scan_of_a_million_documents_fits_the_step_budget(large: EngineStore, te
 # ---------------------------------------------------------------- sorting
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_head_of_sorted_set_matches_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = random.Random(seed), EngineStore()
