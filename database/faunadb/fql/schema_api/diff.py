@@ -40,11 +40,10 @@ def semantic_diff(
         title = _title(change, before, after)
         if titles_only:
             lines.append(title)
-        elif _is_minimal(change):
-            lines += [title, ""]
-        else:
-            body = _body(change, migrated.get(change.key, ()))
+        elif body := [*_body(change, migrated.get(change.key, ()))]:
             lines += [f"{title}:", *(f"  {line}" if line else "" for line in body)]
+        else:
+            lines += [title, ""]
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -64,17 +63,6 @@ def _title(change: Change, before: Locations, after: Locations) -> str:
     old = before.get(change.key)
     moved = f" (previously defined at {old})" if old is not None and old.file != new.file else ""
     return f"* Modifying {what} at {new}{moved}"
-
-
-def _is_minimal(change: Change) -> bool:
-    """Return whether an added or removed item has only its required fields."""
-    if change.before is not None and change.after is not None:
-        return False
-    fields = change.before or change.after or {}
-    has_fields = fields.get("fields") or fields.get("migrations")
-    return not has_fields and definition_parts(change.key[0], fields) == _minimal_parts(
-        change.key[0], fields
-    )
 
 
 def _minimal_parts(coll: int, fields: Fields) -> dict[str, Part]:
@@ -106,7 +94,7 @@ def _body(change: Change, migrated: Sequence[StepSummary]) -> Iterator[str]:
             yield from [f"* {group}:"] if group else []
             yield from groups[group]
             yield ""
-    if not migrated and not groups:
+    if before is not None and after is not None and not migrated and not groups:
         yield from ("No semantic changes.", "")
 
 

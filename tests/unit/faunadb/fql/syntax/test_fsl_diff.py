@@ -50,16 +50,14 @@ collection New2 { history_days 0 }
 access provider p { issuer "y"; jwks_uri "https://x"; role r { predicate (j => true) } }
 access provider q { issuer "y"; jwks_uri "https://x"; role r }
 """
-DIFF = """* Adding collection `New` to m.fsl:19:1:
-  No semantic changes.
+DIFF = """* Adding collection `New` to m.fsl:19:1
 
 * Adding collection `New2` to m.fsl:20:1
 
 * Adding access provider `q` to m.fsl:22:1:
   + add role `r`
 
-* Removing collection `Gone` from m.fsl:18:1:
-  No semantic changes.
+* Removing collection `Gone` from m.fsl:18:1
 
 * Modifying collection `A` at m.fsl:1:1:
   * Computed fields:
