@@ -12,7 +12,14 @@ from faunadb.api.endpoints.ansi import colored
 from faunadb.backoff import next_pause_s
 from faunadb.cli.output import ProgressLine, show_result
 from faunadb.cli.schema.client import Changes, SchemaChanged, SchemaClient, Staged
-from faunadb.cli.schema.directory import Files, check_targets, read_files, read_schema, write_file
+from faunadb.cli.schema.directory import (
+    Files,
+    check_targets,
+    read_files,
+    read_schema,
+    visible_name,
+    write_file,
+)
 
 POLL_S = 0.1
 POLL_MAX_S = 2.0
@@ -46,7 +53,11 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
             "pulling requires an admin secret. This secret cannot read roles and access providers, "
             "so a push of the pulled files would delete them."
         )
-    remote = listing.contents
+    remote = dict(listing.contents)
+    for name in listing.contents:
+        if (visible := visible_name(name, remote)) != name:
+            remote[visible] = remote.pop(name)
+            click.echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
     changed = sorted(name for name in {*local, *remote} if local.get(name) != remote.get(name))
     check_targets(directory, remote, changed)
     losses = [

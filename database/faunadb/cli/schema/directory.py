@@ -1,5 +1,6 @@
 """A local directory of schema files. A file's name is its path below the directory."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -54,6 +55,18 @@ def _walk(folder: Path, prefix: str, suffix: str) -> Iterator[tuple[str, str]]:
                         "with Unix or Windows line endings."
                     )
                 yield name.encode().decode(), text  # The name must be UTF-8 too.
+
+
+def visible_name(name: str, taken: Files) -> str:
+    """Return `name`, or for a hidden file a name that `read_files` does not skip.
+
+    >>> visible_name(".old/.a.fsl", {"_.old/_.a.fsl": ""})
+    '__.old/_.a.fsl'
+    """
+    visible = re.sub(r"(^|/)(?=\.)(?!\.\.?/)", r"\1_", name)
+    while visible != name and visible in taken:
+        visible = f"_{visible}"
+    return visible
 
 
 def check_targets(directory: Path, files: Files, changed: list[str]) -> None:

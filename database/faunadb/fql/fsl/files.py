@@ -12,7 +12,7 @@ are equal.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -226,8 +226,11 @@ def _with_explicit_wildcard(fields: Fields) -> Fields:
     return fields if fields.get("fields") else {"wildcard": "Any", **fields}
 
 
-def check_file_names(files: Mapping[str, Any]) -> None:
-    """Raise `InvalidSchemaFiles` if a file name is invalid or there are too many files."""
+def check_file_names(files: Mapping[str, Any], existing: Container[str] = ()) -> None:
+    """Raise `InvalidSchemaFiles` if a file name is invalid or there are too many files.
+
+    A hidden file is accepted only if it is among the `existing` ones.
+    """
     for name in files:
         if len(name) > NAME_CHARACTERS_MAX:
             raise InvalidSchemaFiles(
@@ -240,6 +243,11 @@ def check_file_names(files: Mapping[str, Any]) -> None:
             raise InvalidSchemaFiles(
                 f"Invalid filename `{name}`. Use a relative path such as `shop/orders.fsl`, "
                 "without `.` or `..` as a folder, backslashes or control characters."
+            )
+        if "/." in f"/{name}" and name not in existing:
+            raise InvalidSchemaFiles(
+                f"Invalid filename `{name}`. Tools skip the files and folders whose names start "
+                "with a dot. Remove the dot."
             )
     if len(files) > FILES_MAX - (MAIN not in files):
         raise InvalidSchemaFiles(TOO_MANY_FILES)

@@ -260,10 +260,10 @@ def _try_commit(rt: Runtime) -> str:
 
 def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaResponse:
     files = dict(request.files)
-    check_file_names(files)
+    check_file_names(files, before)
     after = {} if request.override else dict(before)
     after = {name: text for name, text in {**after, **files}.items() if text.strip()}
-    check_file_names(after)
+    check_file_names(after, before)
     rt.charge(sum(map(len, after.values())) // 4)
     if request.action in ("diff", "validate"):
         renames = implied_renames(rt, after)

@@ -260,7 +260,7 @@ def test_unsafe_names_stay_inside_the_destination(
 ) -> None:
     """The command does not rely on the server to refuse such names."""
     store = EngineStore()
-    monkeypatch.setattr(endpoints, "check_file_names", lambda _: None)
+    monkeypatch.setattr(endpoints, "check_file_names", lambda *_: None)
     push(store, "collection User {}\ncollection user {}", "../../escape.fsl")
     for number, name in enumerate(["..", "shop.orders"], 2000):
         store.world.define(number, {"name": name})

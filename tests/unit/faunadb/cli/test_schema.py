@@ -564,7 +564,7 @@ def test_pull_replaces_local_files_only_after_confirmation(server: Server) -> No
 
 
 @pytest.mark.parametrize(
-    "name", ["../x.fsl", "{outside}/x.fsl", "link/x.fsl", "link.fsl", ".git/x.fsl", "x.sh", "A.fsl"]
+    "name", ["../x.fsl", "{outside}/x.fsl", "link/x.fsl", "link.fsl", "x.sh", "A.fsl"]
 )
 def test_pull_writes_nothing_if_a_name_is_unsafe(
     server: Server, monkeypatch: pytest.MonkeyPatch, name: str
@@ -575,13 +575,29 @@ def test_pull_writes_nothing_if_a_name_is_unsafe(
     if name.startswith("link"):
         link = server.directory / name.partition("/")[0]
         link.symlink_to(outside / "x.fsl" if link.suffix else outside)
-    monkeypatch.setattr(endpoints, "check_file_names", lambda _: None)
+    monkeypatch.setattr(endpoints, "check_file_names", lambda *_: None)
     files = ("a.fsl", PLAIN), (name.format(outside=outside), "collection B {}")
     server.store.schema(SchemaRequest("update", files))
 
     server.run("pull", "--yes", status=1)
 
     assert [] == [path for path in outside.parent.rglob("*") if path.is_file()]
+
+
+@pytest.mark.parametrize("name", [".hidden.fsl", ".git/x.fsl"])
+def test_hidden_file_of_an_earlier_version_is_kept_pulled_and_renamed(
+    server: Server, name: str
+) -> None:
+    files = (("a.fsl", PLAIN), (name, "collection B {}"))
+    with pytest.MonkeyPatch.context() as earlier:
+        earlier.setattr(endpoints, "check_file_names", lambda *_: None)
+        server.store.schema(SchemaRequest("update", files))
+    server.store.schema(SchemaRequest("update", (*files, ("c.fsl", "collection C {}"))))
+
+    server.run("pull")
+    server.run("push")
+
+    assert [f"_{name}", "a.fsl", "c.fsl"] == sorted(server.active())
 
 
 def test_json_output_is_the_only_standard_output(server: Server) -> None:

@@ -155,6 +155,7 @@ def test_invalid_schema_files_are_rejected(files: dict[str, str], message: str) 
             ([name], "Use a relative path")
             for name in ("../a.fsl", "a/../../b.fsl", "/a.fsl", "./a.fsl", "a//b.fsl", "C:a.fsl")
         ),
+        *(([name], "start with a dot") for name in (".a.fsl", ".git/a.fsl", "a/.fsl", "..a.fsl")),
         (["..\\a.fsl"], "Use a relative path"),
         (["a\x00.fsl"], "Use a relative path"),
         ([f"{n}.fsl" for n in range(1024)], "Too many files"),
