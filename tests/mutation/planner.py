@@ -28,21 +28,21 @@ MUTATIONS = (
     ),
     Mutation(
         name="skip scan keeps its terms after a write",
-        file="fql/access/skipping.py",
+        file="fql/lookups/skipping.py",
         old="known.epoch != rt.epoch",
         new="False",
         test=f"{SKIPS}::test_result_is_that_of_a_scan",
     ),
     Mutation(
         name="skip scan uses the terms of another time",
-        file="fql/access/skipping.py",
+        file="fql/lookups/skipping.py",
         old="key = rt.view, index.id, at",
         new="key = rt.view, index.id",
         test=f"{SKIPS}::test_past_read_and_cursor_find_a_clinic_that_has_no_documents_any_more",
     ),
     Mutation(
         name="skip scan looks up only some of many terms",
-        file="fql/access/skipping.py",
+        file="fql/lookups/skipping.py",
         old="0 < len(terms) <= TERMS_MAX and",
         new="0 < len(terms) and",
         test=f"{SKIPS}::test_many_clinics_are_probed_once_and_the_hint_gives_the_remedy",
@@ -70,7 +70,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="hints add conditions to a plan",
-        file="fql/access/fields.py",
+        file="fql/lookups/fields.py",
         old="return path.parts in self.coll.indexed_paths and",
         new="return (path.parts in self.coll.indexed_paths or bool(self._rt.hints)) and",
         test="tests/unit/faunadb/fql/planner/test_plans_equal_scans.py"
@@ -86,7 +86,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="conditions of a query are tested on the document of another caller",
-        file="fql/access/reading.py",
+        file="fql/lookups/reading.py",
         old=" or role.admits(document) else None",
         new=" or True else None",
         test="tests/unit/faunadb/fql/test_non_interference.py"
@@ -94,14 +94,14 @@ MUTATIONS = (
     ),
     Mutation(
         name="plan ignores irregular documents",
-        file="fql/access/fields.py",
+        file="fql/lookups/fields.py",
         old="        if not path.can_be_irregular:\n            return True\n        rt.charge(",
         new="        if True:\n            return True\n        rt.charge(",
         test=IRREGULAR,
     ),
     Mutation(
         name="plan depends on the marks of hidden documents",
-        file="fql/access/fields.py",
+        file="fql/lookups/fields.py",
         old="next(authorized_entries(rt, rows, coll, None, self.reader, at), None)",
         new="next(iter(rows), None)",
         test=IRREGULAR,

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Any
 from unittest.mock import patch
 
-from faunadb.fql.access import skipping
+from faunadb.fql.lookups import skipping
 from faunadb.fql.optimizer import groups
 from faunadb.fql.planner.choice import Chooser
 from faunadb.model.schema import TermKey

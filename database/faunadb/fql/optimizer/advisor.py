@@ -6,11 +6,11 @@ Invariants: the advisor works on outlines (`outlines.py`), so it changes no plan
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from faunadb.fql.access.fields import Fields
-from faunadb.fql.access.reading import Source
 from faunadb.fql.executor.hints import SCAN_METHODS, reads_database
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, IndexSet, WhereSet
+from faunadb.fql.lookups.fields import Fields
+from faunadb.fql.lookups.reading import Source
 from faunadb.fql.optimizer import totals
 from faunadb.fql.optimizer.operands import filter_formulas, role_formula
 from faunadb.fql.optimizer.outlines import OutlineFields, Outliner, joined

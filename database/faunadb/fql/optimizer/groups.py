@@ -20,15 +20,15 @@ from typing import Any, Protocol
 import msgspec
 from msgspec.structs import replace
 
-from faunadb.fql.access.fields import Fields
-from faunadb.fql.access.merging import SortKeys, order_of
-from faunadb.fql.access.stages import sorted_ties
 from faunadb.fql.executor.batches.documents import Scanned
 from faunadb.fql.executor.batches.filters import read_ahead
 from faunadb.fql.executor.batches.operators import ALL, Unusual
 from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet, OrderSet, WhereSet
 from faunadb.fql.executor.subqueries import GROWTH, Test, are_alike, passing
+from faunadb.fql.lookups.fields import Fields
+from faunadb.fql.lookups.merging import SortKeys, order_of
+from faunadb.fql.lookups.stages import sorted_ties
 from faunadb.fql.optimizer.prepared.binding import FILTERS_MAX, Binding, Statements
 from faunadb.fql.optimizer.prepared.plans import ANY_ELEMENT, ANY_ORDER, ID_ORDER, Goal
 from faunadb.fql.optimizer.rewrites import without_order

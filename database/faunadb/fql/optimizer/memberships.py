@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from faunadb.errors import QueryError
-from faunadb.fql.access.fields import Fields
 from faunadb.fql.executor.member_access import resolve_callee
 from faunadb.fql.executor.scans import is_stored_field
+from faunadb.fql.lookups.fields import Fields
 from faunadb.fql.optimizer.operands import Resolver
 from faunadb.fql.optimizer.predicates import helper_text, syntax_of
 from faunadb.fql.planner.conditions import (

@@ -12,9 +12,9 @@ from itertools import islice
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.access.fields import Fields, sees_index
 from faunadb.fql.executor.member_access import get_member, global_value, is_null, resolve_callee
 from faunadb.fql.executor.sets import AllSet, WhereSet
+from faunadb.fql.lookups.fields import Fields, sees_index
 from faunadb.fql.optimizer.rewrites import is_listable
 from faunadb.fql.planner.conditions import (
     AllOf,

@@ -10,7 +10,7 @@ from itertools import chain
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.access.fields import Fields
+from faunadb.fql.lookups.fields import Fields
 from faunadb.fql.optimizer.operands import Resolver
 from faunadb.fql.planner.conditions import AllOf, Condition, Guard, Operand
 from faunadb.fql.planner.constraints import NOTHING, UNKNOWN, Formula

@@ -14,27 +14,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from faunadb.fql.access.candidates import (
-    Candidates,
-    Planned,
-    first_index,
-    leading_values,
-    lookups_of,
-    term_values,
-    with_filters,
-)
-from faunadb.fql.access.fields import Fields, sees_index
-from faunadb.fql.access.merging import (
-    BELOW_NULL,
-    IndexRead,
-    Merge,
-    Part,
-    SortKeys,
-    concatenated,
-    order_of,
-    seek_value,
-)
-from faunadb.fql.access.reading import ByIndex, ByScore, BySortKey, Source
 from faunadb.fql.executor.hints import LARGE_SCAN_DOCUMENTS
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.search import SearchSet
@@ -48,6 +27,27 @@ from faunadb.fql.executor.sets import (
     read_time,
 )
 from faunadb.fql.executor.sorting import BY_VALUE, as_tuples
+from faunadb.fql.lookups.candidates import (
+    Candidates,
+    Planned,
+    first_index,
+    leading_values,
+    lookups_of,
+    term_values,
+    with_filters,
+)
+from faunadb.fql.lookups.fields import Fields, sees_index
+from faunadb.fql.lookups.merging import (
+    BELOW_NULL,
+    IndexRead,
+    Merge,
+    Part,
+    SortKeys,
+    concatenated,
+    order_of,
+    seek_value,
+)
+from faunadb.fql.lookups.reading import ByIndex, ByScore, BySortKey, Source
 from faunadb.fql.optimizer import totals
 from faunadb.fql.optimizer.advisor import Advisor, Base, report_late_filter, report_scan
 from faunadb.fql.optimizer.groups import read_groups

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
-from faunadb.fql.access.fields import Fields
+from faunadb.fql.lookups.fields import Fields
 from faunadb.fql.optimizer.operands import Resolver
 from faunadb.fql.planner.conditions import AllOf, AnyOf, Comparison, Condition, Guard, condition_of
 from faunadb.fql.planner.constraints import (

@@ -12,11 +12,11 @@ from math import prod
 from operator import add
 from typing import Any, NamedTuple
 
-from faunadb.fql.access.reading import ENTRY_STEPS, Source
 from faunadb.fql.executor.aggregates import GROUP_STEPS
 from faunadb.fql.executor.scans import is_stored_field
 from faunadb.fql.executor.sets import LOOKUP_STEPS, AllSet, IndexSet
 from faunadb.fql.fsl.index_text import aggregates_text, index_text, path_text
+from faunadb.fql.lookups.reading import ENTRY_STEPS, Source
 from faunadb.fql.planner.advice import unused_name
 from faunadb.fql.planner.conditions import AllOf, AnyOf, condition_of
 from faunadb.fql.planner.constraints import EVERYTHING, Constraint, Formula, OneOf

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 import faunadb
-from faunadb.fql.access import reading
 from faunadb.fql.executor.batches import calls
+from faunadb.fql.lookups import reading
 from faunadb.fql.runtime import authorization, state
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.values import Doc

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.access import merging, racing, reading
+from faunadb.fql.lookups import merging, racing, reading
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.node.requests import FeedRequest
 from support.effort import seeds

@@ -9,11 +9,11 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.access.candidates import Lookups, with_filters
-from faunadb.fql.access.fields import sees_index
-from faunadb.fql.access.skipping import FirstTerms
 from faunadb.fql.executor.scans import is_unrestricted
 from faunadb.fql.executor.sets import AllSet, IndexSet, WhereSet
+from faunadb.fql.lookups.candidates import Lookups, with_filters
+from faunadb.fql.lookups.fields import sees_index
+from faunadb.fql.lookups.skipping import FirstTerms
 from faunadb.fql.optimizer import totals
 from faunadb.fql.optimizer.operands import (
     as_filter,

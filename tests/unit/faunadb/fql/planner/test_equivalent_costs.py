@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
-from faunadb.fql.access import reading
 from faunadb.fql.executor import hints
+from faunadb.fql.lookups import reading
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions
 from support.effort import IS_SMALL, seeds

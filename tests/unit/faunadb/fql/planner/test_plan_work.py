@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from faunadb.fql import evaluate
-from faunadb.fql.access import reading, skipping
+from faunadb.fql.lookups import reading, skipping
 from faunadb.fql.optimizer import planner
 from faunadb.fql.optimizer.prepared.binding import Statements
 from faunadb.fql.planner import constraints

@@ -19,8 +19,8 @@ import pytest
 from msgspec.structs import replace
 
 from faunadb.fql import evaluate
-from faunadb.fql.access import merging, racing, reading, skipping
 from faunadb.fql.executor.search import SearchSet
+from faunadb.fql.lookups import merging, racing, reading, skipping
 from faunadb.fql.runtime.planning import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, index_backfill

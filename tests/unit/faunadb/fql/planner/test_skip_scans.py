@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from faunadb.fql import evaluate
-from faunadb.fql.access import skipping
+from faunadb.fql.lookups import skipping
 from faunadb.fql.runtime.planning import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from support.fql.batch_modes import plain_evaluator

@@ -13,9 +13,6 @@ from itertools import compress, count, islice, repeat
 from operator import not_
 from typing import Any
 
-from faunadb.fql.access import reading as by_row
-from faunadb.fql.access.reading import ENTRY_STEPS, ById, ByIndex, BySortKey, Reading
-from faunadb.fql.access.stages import FIRST_TURN_ROWS, Admit, Found, InOrder, Paced
 from faunadb.fql.executor.batches.filters import Authorize
 from faunadb.fql.executor.batches.operators import (
     BlockScan,
@@ -29,6 +26,9 @@ from faunadb.fql.executor.batches.operators import (
 )
 from faunadb.fql.executor.scans import CollectionScan, IndexScan, uncovered_scan
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet
+from faunadb.fql.lookups import reading as by_row
+from faunadb.fql.lookups.reading import ENTRY_STEPS, ById, ByIndex, BySortKey, Reading
+from faunadb.fql.lookups.stages import FIRST_TURN_ROWS, Admit, Found, InOrder, Paced
 from faunadb.fql.planner.choice import BY_ID, Lookup, Plan, Race, is_in_id_order
 from faunadb.fql.planner.constraints import Formula
 from faunadb.fql.runtime.reading import Demand, Operator

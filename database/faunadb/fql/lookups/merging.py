@@ -12,7 +12,6 @@ from itertools import chain, groupby, islice, repeat
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from faunadb.fql.access.racing import Descending
 from faunadb.fql.executor.batches.operators import (
     Numbered,
     Unusual,
@@ -22,6 +21,7 @@ from faunadb.fql.executor.batches.operators import (
 )
 from faunadb.fql.executor.sets import ConcatSet, FlatMapSet, OrderSet, WhereSet
 from faunadb.fql.executor.sorting import KEY_STEPS, Orderings, as_tuples
+from faunadb.fql.lookups.racing import Descending
 from faunadb.fql.planner.choice import Ordering
 from faunadb.fql.runtime.budget import COLLATED_CHAR_STEPS
 from faunadb.fql.runtime.calls import call_set_callback

@@ -15,13 +15,13 @@ from itertools import chain, groupby, repeat, takewhile
 from operator import is_
 from typing import Any, NamedTuple
 
-from faunadb.fql.access.fields import Fields
-from faunadb.fql.access.merging import BELOW_NULL, SortKeys, seek_value
-from faunadb.fql.access.racing import WON, Descending, Entry, Steps, in_order, race, union
 from faunadb.fql.executor.scans import INDEX_ROW_STEPS, CollectionScan, IndexScan, uncovered_scan
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet, charge_lookup
 from faunadb.fql.executor.sorting import KEY_STEPS
+from faunadb.fql.lookups.fields import Fields
+from faunadb.fql.lookups.merging import BELOW_NULL, SortKeys, seek_value
+from faunadb.fql.lookups.racing import WON, Descending, Entry, Steps, in_order, race, union
 from faunadb.fql.planner.choice import (
     BY_ID,
     Lookup,

@@ -11,9 +11,6 @@ from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any
 
-from faunadb.fql.access.fields import Fields
-from faunadb.fql.access.operators import PlanOperators, is_plain
-from faunadb.fql.access.reading import ById, Reading, Source
 from faunadb.fql.executor.batches.operators import Chain, Numbered, Rows, open_set
 from faunadb.fql.executor.scans import INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import (
@@ -26,6 +23,9 @@ from faunadb.fql.executor.sets import (
     first_entry,
     read_time,
 )
+from faunadb.fql.lookups.fields import Fields
+from faunadb.fql.lookups.operators import PlanOperators, is_plain
+from faunadb.fql.lookups.reading import ById, Reading, Source
 from faunadb.fql.planner.choice import Plan, Race, is_in_id_order
 from faunadb.fql.planner.constraints import OneOf
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS

@@ -5,12 +5,12 @@ from itertools import accumulate, chain, islice
 from operator import and_, eq, ne
 from typing import Any
 
-from faunadb.fql.access.merging import SortKeys
-from faunadb.fql.access.reading import ENTRY_STEPS, Traversal
 from faunadb.fql.executor.batches.documents import Documents, Scanned, id_of
 from faunadb.fql.executor.batches.filters import Filter
 from faunadb.fql.executor.batches.operators import Rows, Unusual
 from faunadb.fql.executor.scans import Scan
+from faunadb.fql.lookups.merging import SortKeys
+from faunadb.fql.lookups.reading import ENTRY_STEPS, Traversal
 from faunadb.fql.planner.constraints import Formula, OneOf, member_key
 from faunadb.fql.planner.paths import is_derived
 from faunadb.fql.runtime.columns import Column, selected
