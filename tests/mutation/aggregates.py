@@ -42,7 +42,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="totals are used under a read predicate",
-        file="fql/optimizer/planner.py",
+        file="fql/optimizer/selection.py",
         old="if question is None or self._fields.is_free:",
         new="if True:",
         test=f"{TOTALS}::test_role_that_hides_documents_gets_a_scan",

@@ -49,7 +49,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="skip scan is planned for a restricted caller",
-        file="fql/optimizer/planner.py",
+        file="fql/optimizer/selection.py",
         old="        if fields.is_free:\n            selection.first_terms",
         new="        if True:\n            selection.first_terms",
         test=UNLISTED,

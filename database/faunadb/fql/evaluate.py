@@ -18,8 +18,8 @@ from faunadb.fql.catalog.error_locations import check_schema
 from faunadb.fql.executor.hints import Hints, concealed_hint
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
-from faunadb.fql.optimizer.planner import IndexPlanner
 from faunadb.fql.optimizer.predicates import PredicateCache
+from faunadb.fql.optimizer.selection import IndexPlanner
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.context import Context

@@ -1,6 +1,6 @@
 """The optimizer, which lets `where`, `order`, `distinct` and role predicates use indexes.
 
-It evaluates a read's operands, has `planner` choose the lookups, and returns a set of `access`.
+It evaluates a read's operands, has `planner` choose the lookups, and returns a set of `lookups`.
 
     rewrites     equivalent forms of a read that an index can serve
     operands     the constraints of a `where`, and those of the caller's roles
@@ -12,5 +12,5 @@ It evaluates a read's operands, has `planner` choose the lookups, and returns a 
     groups       the lookups of a subquery for all rows of a batch
     outlines     the constraints from which a hint suggests an index, which are found without reads
     advisor      the hints that result from planning a read
-    planner      the entry point, which the sets call each time they are read
+    selection    the entry point, which the sets call each time they are read
 """

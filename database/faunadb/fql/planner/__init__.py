@@ -7,5 +7,5 @@
     choice       the index lookups that are worth trying for some constraints
     advice       the index that a hint suggests, and the warnings about a role's indexes
 
-`optimizer` supplies the values of the constraints, and `access` reads what is chosen here.
+`optimizer` supplies the values of the constraints, and `lookups` reads what is chosen here.
 """

@@ -1,4 +1,4 @@
-"""The interface through which a set is read in batches. The executor and `access` implement it."""
+"""The interface through which a set is read in batches. The executor and `lookups` implement it."""
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from enum import Enum

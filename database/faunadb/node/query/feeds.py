@@ -37,7 +37,7 @@ from faunadb.fql.executor.set_events import (
     decompose_source,
 )
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
-from faunadb.fql.optimizer.planner import IndexPlanner
+from faunadb.fql.optimizer.selection import IndexPlanner
 from faunadb.fql.runtime.authorization import may_list, may_list_history
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget

@@ -8,8 +8,8 @@ from faunadb.fql.compile import compiler_of
 from faunadb.fql.executor.cursors import decode_event_source
 from faunadb.fql.executor.set_events import decompose_source
 from faunadb.fql.executor.sets import WhereSet
-from faunadb.fql.optimizer.planner import IndexPlanner
 from faunadb.fql.optimizer.routing import TrackedView, clauses_of
+from faunadb.fql.optimizer.selection import IndexPlanner
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.context import Context

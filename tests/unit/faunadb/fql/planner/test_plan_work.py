@@ -11,7 +11,7 @@ import pytest
 
 from faunadb.fql import evaluate
 from faunadb.fql.lookups import reading, skipping
-from faunadb.fql.optimizer import planner
+from faunadb.fql.optimizer import selection
 from faunadb.fql.optimizer.prepared.binding import Statements
 from faunadb.fql.planner import constraints
 from faunadb.fql.runtime.budget import Budget, OverBudget
@@ -175,7 +175,7 @@ def test_long_list_with_many_alternatives_is_planned_in_a_worker() -> None:
 
     with (
         patch.object(engine_store, "_budget", Budget),
-        patch.object(planner.Chooser, "choose", side_effect=AssertionError),
+        patch.object(selection.Chooser, "choose", side_effect=AssertionError),
         pytest.raises(OverBudget),
     ):
         store.query(text, hints=False, many=[*range(1000)])
@@ -403,14 +403,14 @@ class Skewed:
         A skip scan is among the plans of a query only if no index serves one of its conditions.
         """
         is_served = any(f"d{field} " in text for field in self.first_fields)
-        every = planner._Selection._indexes
+        every = selection._Selection._indexes
         for name in (*self.names, ""):
 
             def only(selection: Any, name: str = name) -> Any:
                 return [index for index in every(selection) if index.name == name]
 
             with (
-                patch.object(planner._Selection, "_indexes", only),
+                patch.object(selection._Selection, "_indexes", only),
                 patch.object(Statements, "bind", lambda *_: None),
                 patch.object(skipping, "TERMS_MAX", 0 if is_served else skipping.TERMS_MAX),
             ):

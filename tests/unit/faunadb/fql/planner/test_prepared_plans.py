@@ -19,7 +19,7 @@ import pytest
 from faunadb.cache import MEMO
 from faunadb.fql import evaluate
 from faunadb.fql.executor import hints
-from faunadb.fql.optimizer import planner, totals
+from faunadb.fql.optimizer import totals
 from faunadb.fql.optimizer.prepared import binding, plans
 from faunadb.fql.optimizer.prepared.binding import Binding, Statements
 from faunadb.fql.planner.choice import Chooser
@@ -456,7 +456,7 @@ def test_hints_are_those_of_planning_with_the_values(store: EngineStore, who: st
     differences = []
     with (
         patch.object(hints, "LARGE_SCAN_DOCUMENTS", 3),
-        patch.object(planner, "LARGE_SCAN_DOCUMENTS", 3),
+        patch.object(selection, "LARGE_SCAN_DOCUMENTS", 3),
     ):
         for source, read in sample(product(sources, [*READS, ".sum(.other)"]), 31):
             text = with_values(source + read)

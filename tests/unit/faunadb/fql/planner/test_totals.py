@@ -11,7 +11,7 @@ import pytest
 
 from faunadb.errors import QueryError
 from faunadb.fql.fsl.printer import print_definition
-from faunadb.fql.optimizer import planner
+from faunadb.fql.optimizer import selection
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import SystemCollection
 from faunadb.store.catalog import definitions, index_backfill
@@ -322,7 +322,7 @@ def test_moved_field_leaves_no_total_of_a_deleted_document(
 def test_hint_suggests_a_declaration_that_the_report_then_uses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(planner, "LARGE_SCAN_DOCUMENTS", 12)
+    monkeypatch.setattr(selection, "LARGE_SCAN_DOCUMENTS", 12)
     store = store_with("index byCity { terms [.city]; values [.n] }")
     pattern = r"missing_aggregates - .* has `(.*?)`"
 
@@ -359,7 +359,7 @@ def test_hint_suggests_a_declaration_that_the_report_then_uses(
 def test_hint_names_the_totals_that_answer_another_form_of_a_report(
     report: str, other_form: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(planner, "LARGE_SCAN_DOCUMENTS", 6)
+    monkeypatch.setattr(selection, "LARGE_SCAN_DOCUMENTS", 6)
     store = store_with("index byPair { terms [.kind, .city]; aggregates [count, sum(.n)] }")
 
     response = store.query(report)

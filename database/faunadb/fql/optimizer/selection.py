@@ -1,4 +1,4 @@
-"""The entry point of the planner, which replaces a set when it is read.
+"""The selection of the indexes for a set, which replaces the set when it is read.
 
 A filter narrows a read only if its function would see each document as the index does: at the same
 time and with the same privileges. The read predicates of the caller's roles narrow it too.
