@@ -28,7 +28,7 @@ from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import read_identity
 from faunadb.disk.wal import format as wal
 from faunadb.errors import Malformed
-from faunadb.fql.executor import cursors
+from faunadb.fql.executor.pagination import cursors
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import SETS
 from faunadb.model import codec, value_codec

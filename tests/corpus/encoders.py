@@ -29,7 +29,7 @@ from faunadb.cli.export import writer as export
 from faunadb.disk import checkpoint, identity, marker_files
 from faunadb.disk.stream import blocks, incoming
 from faunadb.disk.wal import format as wal
-from faunadb.fql.executor import cursors
+from faunadb.fql.executor.pagination import cursors
 from faunadb.fql.importing.messages import BatchResult
 from faunadb.fql.wire.bulk import BulkProgress
 from faunadb.fql.wire.event_cursors import encode_position

@@ -88,7 +88,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="cursor is accepted in any database",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="VERSION, kind, rt.schema.scope, rt.context.incarnation,\n    ):",
         new="VERSION, kind, scope, rt.context.incarnation,\n    ):",
         test=f"{SCENARIOS}::test_scenario",

@@ -149,14 +149,14 @@ MUTATIONS = (
     ),
     Mutation(
         name="page ends where its filter has stopped reading ahead",
-        file="fql/executor/pages.py",
+        file="fql/executor/pagination/pages.py",
         old="matches.last_row)",
         new="matches.row_count)",
         test=f"{AHEAD}::test_surplus_does_not_change_the_end_of_a_page",
     ),
     Mutation(
         name="page ignores the surplus rows beyond its end",
-        file="fql/executor/pages.py",
+        file="fql/executor/pagination/pages.py",
         old="        or matches.row_count > end\n",
         new="",
         test=f"{AHEAD}::test_surplus_does_not_change_the_end_of_a_page",

@@ -26,7 +26,7 @@ from faunadb.disk.recovery import Damage
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.failures import FAILURES, Boundary
-from faunadb.fql.executor.cursors import KEY_BYTES
+from faunadb.fql.executor.pagination.cursors import KEY_BYTES
 from faunadb.node.activity.totals import ShapeTotals
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member

@@ -34,7 +34,7 @@ from faunadb.errors import (
 )
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.auth.password_state import PasswordAttempt
-from faunadb.fql.executor.cursors import KEY_BYTES
+from faunadb.fql.executor.pagination.cursors import KEY_BYTES
 from faunadb.fql.runtime.budget import (
     RECURSION_LIMIT_DEEP,
     STACK_BYTES_DEEP,

@@ -15,8 +15,8 @@ from typing import Any
 from faunadb.fql.executor import subqueries
 from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.documents import documents_of
-from faunadb.fql.executor.cursors import encode_cursor, encode_event_source
-from faunadb.fql.executor.pages import page
+from faunadb.fql.executor.pagination.cursors import encode_cursor, encode_event_source
+from faunadb.fql.executor.pagination.pages import page
 from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.runtime.columns import Column
 from faunadb.fql.runtime.display import debug

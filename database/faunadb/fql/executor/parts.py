@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from faunadb.fql.executor.batches.control import batched
-from faunadb.fql.executor.pages import Page
+from faunadb.fql.executor.pagination.pages import Page
 from faunadb.fql.executor.sets import (
     DistinctSet,
     GroupSet,

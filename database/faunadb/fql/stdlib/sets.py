@@ -13,9 +13,9 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.consumers import contains, count_of, find, read_all
-from faunadb.fql.executor.cursor_authors import without_unreadable
-from faunadb.fql.executor.cursors import decode_cursor
-from faunadb.fql.executor.later_pages import page_object, resume
+from faunadb.fql.executor.pagination.cursor_authors import without_unreadable
+from faunadb.fql.executor.pagination.cursors import decode_cursor
+from faunadb.fql.executor.pagination.later_pages import page_object, resume
 from faunadb.fql.executor.parts import each_element, each_part
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (

@@ -26,8 +26,8 @@ from faunadb.errors import Forbidden, InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
 from faunadb.fql.executor.computed_index import IndexFieldEvaluator
-from faunadb.fql.executor.cursor_fields import OutdatedCursor
-from faunadb.fql.executor.cursors import DecodedCursor, decode_event_source
+from faunadb.fql.executor.pagination.cursor_fields import OutdatedCursor
+from faunadb.fql.executor.pagination.cursors import DecodedCursor, decode_event_source
 from faunadb.fql.executor.set_events import (
     EventType,
     SourceParts,

@@ -5,7 +5,7 @@ from itertools import takewhile
 from typing import Any, cast
 
 from faunadb.fql.compile import compiler_of
-from faunadb.fql.executor.cursors import decode_event_source
+from faunadb.fql.executor.pagination.cursors import decode_event_source
 from faunadb.fql.executor.set_events import decompose_source
 from faunadb.fql.executor.sets import WhereSet
 from faunadb.fql.optimizer.routing import TrackedView, clauses_of

@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import consumers, pages, parts, sets
+from faunadb.fql.executor import consumers, parts, sets
 from faunadb.fql.executor.batches import control, operators
+from faunadb.fql.executor.pagination import pages
 from support.fql.engine_store import EngineStore
 
 pytestmark = pytest.mark.usefixtures("small_batches")

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import cursors
+from faunadb.fql.executor.pagination import cursors
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.store.indexes import text_search

@@ -9,7 +9,7 @@ from hashlib import blake2b
 from typing import Any
 
 from faunadb.cache import code_bytes, memoized
-from faunadb.fql.executor.cursor_fields import (
+from faunadb.fql.executor.pagination.cursor_fields import (
     TokenCode,
     TokenFunction,
     check_sort_fields,

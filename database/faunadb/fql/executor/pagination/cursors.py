@@ -29,9 +29,16 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from faunadb.errors import Malformed
 from faunadb.fql.executor.consumers import read_all
-from faunadb.fql.executor.cursor_authors import CursorAuthors, Issuer, encode_author, issuer_of
-from faunadb.fql.executor.cursor_copies import copied_collections
-from faunadb.fql.executor.cursor_fields import (
+from faunadb.fql.executor.index_lookup import index_method
+from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
+from faunadb.fql.executor.pagination.cursor_authors import (
+    CursorAuthors,
+    Issuer,
+    encode_author,
+    issuer_of,
+)
+from faunadb.fql.executor.pagination.cursor_copies import copied_collections
+from faunadb.fql.executor.pagination.cursor_fields import (
     CODE_CHARS_PER_STEP,
     OutdatedCursor,
     TokenCode,
@@ -40,9 +47,7 @@ from faunadb.fql.executor.cursor_fields import (
     check_migrations,
     computed_fields_in,
 )
-from faunadb.fql.executor.cursor_order import check_order_fields, order_digest
-from faunadb.fql.executor.index_lookup import index_method
-from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
+from faunadb.fql.executor.pagination.cursor_order import check_order_fields, order_digest
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
     SETS,

@@ -5,10 +5,10 @@ from functools import partial
 from typing import Any
 
 from faunadb.fql.executor.consumers import read_all
-from faunadb.fql.executor.cursors import DecodedCursor, encode_cursor, page_time
 from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.member_access import is_null
-from faunadb.fql.executor.pages import Page, page
+from faunadb.fql.executor.pagination.cursors import DecodedCursor, encode_cursor, page_time
+from faunadb.fql.executor.pagination.pages import Page, page
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import ArraySet, IndexSet, MapSet, parts_of
 from faunadb.fql.runtime.page_time import (
