@@ -18,7 +18,17 @@ import msgspec
 
 from faunadb.model.collation import COLLATION_VERSION
 from faunadb.model.migration_steps import StoredMigration
-from faunadb.model.values import Date, Fields, Long, Ref, Time, Uuid, Value
+from faunadb.model.values import (
+    TRANSACTION_TIME,
+    Date,
+    Fields,
+    Long,
+    Ref,
+    Time,
+    TransactionTime,
+    Uuid,
+    Value,
+)
 from faunadb.model.words import analyzer_version
 
 
@@ -63,6 +73,21 @@ STAGED_COLLECTIONS = (
 )
 COUNTED_TERM_LENGTH_MAX = 1024  # Of a string or bytes. Every version of a total repeats its terms.
 OTHER_TERM: Value = []  # Replaces each term of a total that is not `is_counted_term`.
+RESERVED_FIELDS = frozenset(
+    {
+        "id",
+        "coll",
+        "ts",
+        "data",
+        "update",
+        "replace",
+        "delete",
+        "exists",
+        "updateData",
+        "replaceData",
+    }
+)
+SPECIAL_FIELDS = RESERVED_FIELDS | {"ttl"}
 # A signature admits a type of number only if it matches. An open object or a literal can too.
 _NUMBER_SIGNATURES: Mapping[type, re.Pattern[str]] = {
     int: re.compile(r"Int|Long|Number|Any|\.\.\.|\d"),
@@ -537,6 +562,12 @@ class Document(msgspec.Struct, frozen=True, gc=False):
     def shown_ts(self) -> int | None:
         """The value of the field `ts` in queries and indexes. None is the transaction's time."""
         return self.ts if self.original_ts is None else self.original_ts
+
+
+def document_ts(document: Document) -> Time | TransactionTime:
+    """Return the value of `ts`, which is `TransactionTime` for a version written by this query."""
+    ts = document.shown_ts
+    return TRANSACTION_TIME if ts is None else Time.from_micros(ts)
 
 
 # The terms of one lookup in an index, and its lower and upper bound in index order.

@@ -14,9 +14,9 @@ from faunadb.fql.fsl.printer import name_text
 from faunadb.fql.importing.messages import CollectionShape
 from faunadb.fql.importing.notations import MISSING, TimeReader, is_shortened
 from faunadb.fql.importing.scalars import CUT_OFF, id_of_key, value_text
-from faunadb.fql.runtime.documents import RESERVED_FIELDS
 from faunadb.fql.runtime.names import is_identifier
 from faunadb.fql.syntax.unparse import quote
+from faunadb.model.schema import RESERVED_FIELDS
 from faunadb.model.values import Date, Ref, Time, Uuid
 
 FIELDS_MAX = 2000  # per collection

@@ -55,12 +55,7 @@ from faunadb.fql.documents.writes import (
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
 from faunadb.fql.runtime.budget import READ_STEPS, STEP_BYTES
-from faunadb.fql.runtime.documents import (
-    RESERVED_FIELDS,
-    document_value,
-    find_definition,
-    read,
-)
+from faunadb.fql.runtime.documents import document_value, find_definition, read
 from faunadb.fql.runtime.errors import constraint_error, not_supported, query_error
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.storable import apply_patch, to_stored
@@ -68,7 +63,7 @@ from faunadb.fql.runtime.values import NAMED_COLLECTIONS, Doc
 from faunadb.fql.runtime.view import Document
 from faunadb.model.codec import HashResult
 from faunadb.model.migration_steps import Step
-from faunadb.model.schema import KEYS, STAGED_COLLECTIONS, SystemCollection
+from faunadb.model.schema import KEYS, RESERVED_FIELDS, STAGED_COLLECTIONS, SystemCollection
 from faunadb.model.values import TRANSACTION_TIME, Ref, Time
 
 Fields = dict[str, Any]

@@ -26,13 +26,14 @@ from faunadb.fql.runtime.compile_budget import (
     PUNCTUATION_ON_LOOP_MAX,
     is_long,
 )
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS, definition_fields
+from faunadb.fql.runtime.documents import definition_fields
 from faunadb.fql.runtime.names import field_failure, index_failure, names_failures
 from faunadb.fql.runtime.names import identifier_failure as identifier
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.parser import parse_expression, parse_schema_type, parse_type
 from faunadb.model.field_paths import parse_path
+from faunadb.model.schema import SPECIAL_FIELDS
 from faunadb.model.values import nested_values
 from faunadb.model.words import DEFAULT_LANGUAGE, LANGUAGES
 

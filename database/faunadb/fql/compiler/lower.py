@@ -42,12 +42,7 @@ from faunadb.fql.executor.projection import project
 from faunadb.fql.runtime.budget import NODES_PER_STEP
 from faunadb.fql.runtime.calls import call_value, is_callable
 from faunadb.fql.runtime.display import display, joined, type_name
-from faunadb.fql.runtime.documents import (
-    SPECIAL_FIELDS,
-    missing_document_error,
-    read_existing,
-    user_field,
-)
+from faunadb.fql.runtime.documents import missing_document_error, read_existing, user_field
 from faunadb.fql.runtime.errors import null_access, type_mismatch, unknown_function
 from faunadb.fql.runtime.operators import at_time, unary
 from faunadb.fql.runtime.program import walk_nodes
@@ -101,7 +96,7 @@ from faunadb.fql.syntax.nodes import (
 from faunadb.fql.syntax.nodes import Lambda as LambdaNode
 from faunadb.fql.syntax.simple import THIS, describe, placeholder_name, subscripts_of
 from faunadb.fql.syntax.unparse import unparse
-from faunadb.model.schema import USER_COLLECTION_MIN
+from faunadb.model.schema import SPECIAL_FIELDS, USER_COLLECTION_MIN
 
 _DEFINITION_WRITES = frozenset(("create", "update", "replace", "delete"))
 

@@ -33,7 +33,7 @@ from faunadb.fql.runtime.authorization import (
     require_privilege,
 )
 from faunadb.fql.runtime.budget import ENTRY_STEPS, WRITE_STEPS
-from faunadb.fql.runtime.documents import RESERVED_FIELDS, from_stored, not_found_error, read
+from faunadb.fql.runtime.documents import from_stored, not_found_error, read
 from faunadb.fql.runtime.errors import constraint_error, query_error
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import READ, WRITE, Runtime
@@ -45,7 +45,12 @@ from faunadb.fql.runtime.storable import (
 )
 from faunadb.fql.runtime.values import Doc
 from faunadb.fql.runtime.view import Document
-from faunadb.model.schema import USER_COLLECTION_MIN, CollectionDefinition, SystemCollection
+from faunadb.model.schema import (
+    RESERVED_FIELDS,
+    USER_COLLECTION_MIN,
+    CollectionDefinition,
+    SystemCollection,
+)
 from faunadb.model.times import TIME_MAX
 from faunadb.model.values import Ref, Time, TransactionTime, flattened
 

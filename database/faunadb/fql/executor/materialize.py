@@ -21,7 +21,6 @@ from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.runtime.columns import Column
 from faunadb.fql.runtime.display import debug
 from faunadb.fql.runtime.documents import (
-    SPECIAL_FIELDS,
     all_fields,
     collection_name,
     from_stored,
@@ -44,6 +43,7 @@ from faunadb.fql.wire.result import (
     SetTokenResult,
     TokenResult,
 )
+from faunadb.model.schema import SPECIAL_FIELDS
 from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid
 
 SET_DEPTH_MAX = 10

@@ -25,12 +25,18 @@ from typing import Any
 from faunadb.fql.runtime.authorization import current_read_grant, may_read_all
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, ReadTime
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored, read_at
+from faunadb.fql.runtime.documents import computed_field_names, from_stored, read_at
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.state import FREE_READ_BYTES, READ, Runtime
 from faunadb.fql.runtime.values import NOT_SCANNED, Doc
 from faunadb.fql.runtime.view import Document, DocumentLookup, DocumentRows
-from faunadb.model.schema import USER_COLLECTION_MIN, IndexDefinition, IndexStatus, Path
+from faunadb.model.schema import (
+    SPECIAL_FIELDS,
+    USER_COLLECTION_MIN,
+    IndexDefinition,
+    IndexStatus,
+    Path,
+)
 from faunadb.model.values import Date, Ref, Time, Value
 
 INDEX_ROW_STEPS = 2 * READ_STEPS  # An index entry and its document.

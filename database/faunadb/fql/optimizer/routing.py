@@ -27,7 +27,7 @@ from faunadb.fql.planner.constraints import (
     OneOf,
 )
 from faunadb.fql.runtime.authorization import as_predicate, read_grant
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS, exists
+from faunadb.fql.runtime.documents import exists
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc, Lambda
 from faunadb.fql.runtime.view import View
@@ -41,7 +41,7 @@ from faunadb.fql.syntax.simple import (
     Operation,
     Term,
 )
-from faunadb.model.schema import IndexDefinition, Path, TermPattern
+from faunadb.model.schema import SPECIAL_FIELDS, IndexDefinition, Path, TermPattern
 
 _EQUALITIES = frozenset({"equals", "is in", "includes"})
 _INFALLIBLE_OPERATORS = frozenset({"==", "!=", "<", "<=", ">", ">="})

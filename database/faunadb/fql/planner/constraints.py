@@ -11,9 +11,8 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.runtime.comparison import as_id
-from faunadb.fql.runtime.documents import document_ts
 from faunadb.model.collation import StringKey, code_unit_key
-from faunadb.model.schema import Document, Path, TermPattern
+from faunadb.model.schema import Document, Path, TermPattern, document_ts
 from faunadb.model.values import Ref, Value
 
 ID, TS = Path(("id",)), Path(("ts",))

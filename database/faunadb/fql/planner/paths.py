@@ -1,8 +1,7 @@
 """Properties of field paths that follow from a collection's definition."""
 
 from faunadb.fql.planner.constraints import TS
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS
-from faunadb.model.schema import CollectionDefinition, Path
+from faunadb.model.schema import SPECIAL_FIELDS, CollectionDefinition, Path
 
 
 def is_derived(coll: CollectionDefinition, path: Path) -> bool:

@@ -41,29 +41,16 @@ from faunadb.fql.runtime.values import (
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import (
     DATABASES,
+    SPECIAL_FIELDS,
     USER_COLLECTION_MIN,
     CollectionDefinition,
     IndexDefinition,
     IndexStatus,
     SystemCollection,
+    document_ts,
 )
-from faunadb.model.values import TRANSACTION_TIME, Ref, Time, TransactionTime
+from faunadb.model.values import Ref, Time, TransactionTime
 
-RESERVED_FIELDS = frozenset(
-    {
-        "id",
-        "coll",
-        "ts",
-        "data",
-        "update",
-        "replace",
-        "delete",
-        "exists",
-        "updateData",
-        "replaceData",
-    }
-)
-SPECIAL_FIELDS = RESERVED_FIELDS | {"ttl"}
 SYSTEM_BY_NAME = {name: int(number) for number, name in SYSTEM_NAMES.items()} | {
     "Credentials": int(SystemCollection.CREDENTIAL)
 }
@@ -330,12 +317,6 @@ def read_existing(rt: Runtime, doc: Doc, field: str | None) -> Document:
     if document is None:
         raise missing_document_error(rt, doc, field)
     return document
-
-
-def document_ts(document: Document) -> Time | TransactionTime:
-    """Return the value of `ts`, which is `TransactionTime` for a version written by this query."""
-    ts = document.shown_ts
-    return TRANSACTION_TIME if ts is None else Time.from_micros(ts)
 
 
 def resolve_txn_time(document: Document, value: Any) -> Any:

@@ -11,13 +11,13 @@ from functools import cache
 from typing import Any
 
 from faunadb.errors import ConstraintFailure
-from faunadb.fql.runtime.documents import MODULES, RESERVED_FIELDS, SYSTEM_BY_NAME
+from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
 from faunadb.fql.runtime.registry import FIELDS, GLOBALS, METHODS, is_extension
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Collection
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.lexer import KEYWORDS
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import RESERVED_FIELDS, SystemCollection
 
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
 _LEGACY_NAME = re.compile(r"[a-zA-Z0-9;@+$\-_.!~%]+")

@@ -7,7 +7,6 @@ of writes and index lookups are also checked against the collection's definition
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from faunadb.fql.runtime.documents import RESERVED_FIELDS
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Span
 from faunadb.fql.typecheck.argument_uses import ArgumentUses
@@ -56,7 +55,7 @@ from faunadb.fql.typecheck.static_types import (
     widen_deeply,
     without_null,
 )
-from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
+from faunadb.model.schema import RESERVED_FIELDS, CollectionDefinition, IndexDefinition, Path
 from faunadb.text import MESSAGE
 
 if TYPE_CHECKING:

@@ -26,12 +26,7 @@ from faunadb.fql.fsl.files import current_files
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.context import Context
-from faunadb.fql.runtime.documents import (
-    SPECIAL_FIELDS,
-    collection_name,
-    computed_field_names,
-    document_ts,
-)
+from faunadb.fql.runtime.documents import collection_name, computed_field_names
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import NAMED_COLLECTIONS
 from faunadb.fql.wire.exports import (
@@ -51,10 +46,12 @@ from faunadb.model.limits import mode_on_path
 from faunadb.model.schema import (
     CREDENTIALS,
     DATABASES,
+    SPECIAL_FIELDS,
     Bound,
     Document,
     FunctionDefinition,
     database_path,
+    document_ts,
 )
 from faunadb.model.times import format_nanos
 from faunadb.model.values import Ref

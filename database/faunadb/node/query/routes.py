@@ -16,8 +16,8 @@ from faunadb.fql.optimizer.routing import Alternative, Clause
 from faunadb.fql.planner.constraints import ID, Missing
 from faunadb.fql.runtime.comparison import as_id
 from faunadb.fql.runtime.context import Context
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS
 from faunadb.model.schema import (
+    SPECIAL_FIELDS,
     USER_COLLECTION_MIN,
     CollectionDefinition,
     Document,

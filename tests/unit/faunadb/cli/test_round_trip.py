@@ -16,10 +16,9 @@ from hypothesis import strategies as st
 
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS
 from faunadb.fql.runtime.storable import without_nulls
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import SPECIAL_FIELDS, SystemCollection
 from faunadb.model.values import LONG_MAX, Date, Ref, Time
 from support.effort import examples
 from support.exporting import export, without_manifest

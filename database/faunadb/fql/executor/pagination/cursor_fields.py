@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 
 from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.field_reads import FieldRead, field_reads
 from faunadb.fql.syntax.parser import parse_closure
@@ -25,7 +24,7 @@ from faunadb.model.migration_steps import (
     Step,
     affected_paths,
 )
-from faunadb.model.schema import CollectionDefinition
+from faunadb.model.schema import SPECIAL_FIELDS, CollectionDefinition
 from faunadb.model.value_codec import encode_value
 
 CODE_CHARS_PER_STEP = 16
