@@ -23,9 +23,9 @@ database and the other queries of its own key, if that has a user-defined role.
        oldest job qualifies.           Any other                     None
     5  As in 1 or 2, but the job is    A limited caller of the       None
        a login.                        login's database
-    6  A confined visitor has a long   Another visitor that has      The long job
-       job, and at most one worker     used less than half as much
-       is free.                        worker time
+    6  A deprioritized visitor has a   Another visitor that has      The long job
+       long job, and at most one       used less than half as much
+       worker is free.                 worker time
     7  All workers have long jobs,     One of the same database      The youngest job of that
        and no case above stops one.    that is expected to be        database, except for a login
                                        `MUCH_SHORTER`
@@ -38,7 +38,7 @@ A restart costs CPU time, so the stopped tenant then leaves the last worker free
 A server key may still use it for shorter jobs, and so may any tenant after case 7.
 
 Replacing a worker can take seconds. Once a login has had to wait for visitors, they are therefore
-confined for `CONFINEMENT_S`: they leave the last worker free, and displace each other instead.
+deprioritized for `DEPRIORITIZED_S`: they leave the last worker free, and displace each other.
 
 Invariants: apart from cases 3, 4, 6 and 7, the oldest job is not stopped, so every job finishes
 eventually. A stranger cannot keep that place.
@@ -77,7 +77,7 @@ LONG_S = 1.0
 RESTRAINT_S = 10.0
 MUCH_SHORTER = 4  # the factor between the times of two jobs
 SEARCHED_MAX = 64  # of a tenant's waiting jobs, for a short one
-CONFINEMENT_S = 60.0
+DEPRIORITIZED_S = 60.0
 SHORT_WEIGHT = 0.1  # of a short job in the usage, as it needs no preemption
 USAGE_HALF_LIFE_S = 600.0
 
@@ -130,7 +130,7 @@ class WorkerScheduler[J: Scheduled]:
         self._restrained_until_s: dict[tuple[TenantPath, bool], float] = {}  # with `_is_login`
         self._used_s: dict[TenantPath, float] = {}  # by finished jobs, for each tenant and party
         self._halved_s = 0.0
-        self._confined_until_s: dict[TenantPath, float] = {}  # by the tenant of the login
+        self._deprioritized_until_s: dict[TenantPath, float] = {}  # by the tenant of the login
         self._is_replacing = False
 
     @property
@@ -175,11 +175,11 @@ class WorkerScheduler[J: Scheduled]:
         self.backlog.serve(job.lane, job.tenant, now_s)
         self.backlog.waits.add(now_s - job.since_s)
         self.discard(job)
-        is_confined = now_s < self._confined_until_s.get(job.tenant, 0.0)
-        is_at_risk = _is_login(job) and (is_confined or now_s - job.since_s >= WAIT_S)
+        is_deprioritized = now_s < self._deprioritized_until_s.get(job.tenant, 0.0)
+        is_at_risk = _is_login(job) and (is_deprioritized or now_s - job.since_s >= WAIT_S)
         others = chain(self._running, (jobs[0] for jobs in self._waiting.values()))
         if is_at_risk and any(_is_visitor(other, job.tenant) for other in others):
-            self._confined_until_s[job.tenant] = now_s + CONFINEMENT_S
+            self._deprioritized_until_s[job.tenant] = now_s + DEPRIORITIZED_S
         spare = self._spare_of(job.tenant, now_s)
         if spare is not None and self._held()[job.tenant]:
             spare.until_s = now_s + RESTRAINT_S
@@ -204,7 +204,7 @@ class WorkerScheduler[J: Scheduled]:
 
     def worker_lost(self) -> bool:
         """Record that a worker has to exit, and return whether it must be replaced at once."""
-        self._is_replacing = bool(self._confined_until_s)
+        self._is_replacing = bool(self._deprioritized_until_s)
         return self._is_replacing
 
     def worker_ready(self) -> None:
@@ -215,8 +215,8 @@ class WorkerScheduler[J: Scheduled]:
         self._restrained_until_s = {
             key: end_s for key, end_s in self._restrained_until_s.items() if end_s > now_s
         }
-        self._confined_until_s = {
-            key: end_s for key, end_s in self._confined_until_s.items() if end_s > now_s
+        self._deprioritized_until_s = {
+            key: end_s for key, end_s in self._deprioritized_until_s.items() if end_s > now_s
         }
         self._spares = {key: each for key, each in self._spares.items() if each.until_s > now_s}
         due = [job for job in self._heads(now_s) if now_s - job.since_s >= WAIT_S]
@@ -224,7 +224,7 @@ class WorkerScheduler[J: Scheduled]:
         if found is not None:
             job, waiting = found
             if _is_login(waiting) and _is_visitor(job, waiting.tenant):
-                self._confined_until_s[waiting.tenant] = now_s + CONFINEMENT_S
+                self._deprioritized_until_s[waiting.tenant] = now_s + DEPRIORITIZED_S
             self._restrain(job, _rivals(job, waiting)[0], now_s)
         elif (report := self._blocking_report(now_s)) is not None:
             job = report
@@ -311,7 +311,7 @@ class WorkerScheduler[J: Scheduled]:
         return None
 
     def _conflict_of_visitors(self, due: list[J], now_s: float) -> tuple[J, J] | None:
-        """Like `_conflict`, for a confined visitor that has used far more time than another."""
+        """Like `_conflict`, for a deprioritized visitor with far more time used than another."""
 
         def used_s(job: J) -> float:
             running_s = sum(now_s - j.since_s for j in self._running if j.tenant == job.tenant)
@@ -320,7 +320,7 @@ class WorkerScheduler[J: Scheduled]:
         if len(self._running) + 1 < self._workers_max:
             return None
         long = [job for job in self._running if now_s - job.since_s >= LONG_S]
-        for login in self._confined_until_s:
+        for login in self._deprioritized_until_s:
             job = max((j for j in long if _is_visitor(j, login)), key=used_s, default=None)
             waiting = min((j for j in due if _is_visitor(j, login)), key=used_s, default=None)
             if (
@@ -393,7 +393,7 @@ class WorkerScheduler[J: Scheduled]:
     def _may_start(self, job: J, held: Counter[TenantPath], now_s: float) -> bool:
         if len(self._running) + self._is_replacing + 1 >= self._workers_max and any(
             self._is_replacing or any(_is_visitor(other, login) for other in self._running)
-            for login in self._confined_until_s
+            for login in self._deprioritized_until_s
             if _is_visitor(job, login)
         ):
             return False
