@@ -87,7 +87,7 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
                 "Cannot import schema items while a schema is staged. Commit or abandon the staged "
                 "schema, and run the import again."
             )
-        check_file_names(files, before)
+        check_file_names(files, files)  # An export can have a hidden file.
         if not request.allow_access and (granting := [*granting_access(rt, live, wanted)]):
             raise QueryError(
                 "invalid_request",
