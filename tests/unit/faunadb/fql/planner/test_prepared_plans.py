@@ -19,7 +19,7 @@ import pytest
 from faunadb.cache import MEMO
 from faunadb.fql import evaluate
 from faunadb.fql.executor import hints
-from faunadb.fql.optimizer import totals
+from faunadb.fql.optimizer import selection, totals
 from faunadb.fql.optimizer.prepared import binding, plans
 from faunadb.fql.optimizer.prepared.binding import Binding, Statements
 from faunadb.fql.planner.choice import Chooser
