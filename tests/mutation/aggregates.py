@@ -36,13 +36,13 @@ MUTATIONS = (
     Mutation(
         name="history that a build of totals needs is removed",
         file="store/history/mvcc_gc.py",
-        old="min([horizon, *_held_times(owner, is_index=key.startswith(keys.INDEXES))])",
+        old="min([horizon, *held])",
         new="horizon",
         test=f"{TOTALS}::test_build_keeps_the_history_that_it_reads[active]",
     ),
     Mutation(
         name="totals are used under a read predicate",
-        file="fql/optimizer/planner.py",
+        file="fql/optimizer/selection.py",
         old="if question is None or self._fields.is_free:",
         new="if True:",
         test=f"{TOTALS}::test_role_that_hides_documents_gets_a_scan",

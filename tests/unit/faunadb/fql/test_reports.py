@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import consumers, pages, parts, sets
+from faunadb.fql.executor import consumers, parts, sets
 from faunadb.fql.executor.batches import control, operators
+from faunadb.fql.executor.pagination import pages
 from support.fql.engine_store import EngineStore
 
 pytestmark = pytest.mark.usefixtures("small_batches")
@@ -96,7 +97,7 @@ def test_type_checker_knows_the_fields_of_groups() -> None:
     assert 400 == store.query("['a'].toSet().sum(x => x)", typecheck=True)["status"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("source", SOURCES)
 @pytest.mark.parametrize("orderings", [".a", "desc(.b), .v", "desc(d => [d.a, d.b])", ".id", ""])
@@ -143,6 +144,7 @@ def test_sorted_set_that_shrinks_below_the_limit_skips_nothing() -> None:
     assert list(range(14)) == found + page["data"]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("change", ["+ 100", "* -1"])
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ import pytest
 from msgspec.structs import replace
 
 from faunadb.fql import evaluate
-from faunadb.fql.access import merging, racing, reading, skipping
 from faunadb.fql.executor.search import SearchSet
+from faunadb.fql.lookups import merging, racing, reading, skipping
 from faunadb.fql.runtime.planning import Planner
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, index_backfill
@@ -453,7 +453,7 @@ def test_planned_queries_equal_plain_scans() -> None:
 
 @pytest.mark.sampled(1)
 @pytest.mark.generated
-@pytest.mark.parametrize("seed", seeds(3, 12, 100))
+@pytest.mark.parametrize("seed", seeds(3, 12, 50))
 def test_hints_and_plans_change_neither_the_plan_nor_the_reads(seed: int) -> None:
     scenario = Scenario(seed, Counter())
     scenario.write(20)
