@@ -13,7 +13,6 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.documents.type_conversion import to_field_type
 from faunadb.fql.documents.write_plan import parsed_type
 from faunadb.fql.importing.expected import UNDECLARED, Expected, item_types
 from faunadb.fql.importing.messages import (
@@ -32,6 +31,7 @@ from faunadb.fql.importing.scalars import (
     value_text,
 )
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
+from faunadb.fql.runtime.type_conversion import to_field_type
 from faunadb.model.field_types import ReferenceTo, Scalar, admits
 from faunadb.model.values import Date, Ref, Time, Value
 

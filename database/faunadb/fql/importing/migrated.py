@@ -6,13 +6,13 @@ and the stored steps do not show which of them an export already reflects.
 """
 
 from faunadb.errors import QueryError
-from faunadb.fql.documents.type_conversion import collection_resolver
 from faunadb.fql.importing.records import Record
 from faunadb.fql.migrations.declarations import declare_document
 from faunadb.fql.migrations.errors import MigrationError, SharedFillValue
 from faunadb.fql.migrations.planner import Definition, plan_migration
 from faunadb.fql.migrations.statements import parse_statements
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.type_conversion import collection_resolver
 from faunadb.model.field_types import contains
 from faunadb.model.migration_steps import Add, Move, MoveConflicts, Step, apply_steps
 from faunadb.model.schema import CollectionDefinition

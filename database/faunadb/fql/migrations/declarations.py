@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
-from faunadb.fql.documents.type_conversion import CollectionResolver, to_field_type
 from faunadb.fql.documents.type_errors import compound_type_text
+from faunadb.fql.runtime.type_conversion import CollectionResolver, to_field_type
 from faunadb.fql.syntax.nodes import (
     Type,
     TypeApplication,

@@ -16,7 +16,6 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from faunadb.errors import QueryError
-from faunadb.fql.documents.type_conversion import collection_resolver
 from faunadb.fql.migrations.additions import with_additions
 from faunadb.fql.migrations.declarations import Declaration, declare_document
 from faunadb.fql.migrations.errors import MigrationError, Problem, SharedFillValue
@@ -28,6 +27,7 @@ from faunadb.fql.migrations.steps import FillValue, StepSummary, build_steps, bu
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.state import OBSERVATION, Runtime
 from faunadb.fql.runtime.storable import to_stored
+from faunadb.fql.runtime.type_conversion import collection_resolver
 from faunadb.fql.runtime.values import Lambda
 from faunadb.model.field_types import ANY, ObjectOf, admits
 from faunadb.model.migration_steps import Add, Step
