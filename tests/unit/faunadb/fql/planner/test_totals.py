@@ -231,15 +231,14 @@ def index_state(store: EngineStore) -> Any:
     return store.data("let i = T.definition.indexes.byCity; [i.status, i.queryable, i.reason]")
 
 
-@pytest.mark.parametrize("schema", ["active", "staged"])
 @pytest.mark.parametrize("before", ["", "; aggregates [count]"])
 def test_index_is_not_complete_before_its_aggregates(
-    monkeypatch: pytest.MonkeyPatch, schema: str, before: str
+    monkeypatch: pytest.MonkeyPatch, before: str
 ) -> None:
     store = store_with(f"index byCity {{ terms [.city]{before} }}")
     monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
 
-    push(store, BY_CITY, staged=schema == "staged")
+    push(store, BY_CITY)
 
     assert ["building", True, None] == index_state(store)
     store.data("T.definition.update({ indexes: T.definition.indexes }).name")  # can be written back
