@@ -416,7 +416,7 @@ class _Loader:
         return f"{self._options.import_id}/{data.stem}"
 
     def _accepted(self, data: DataFile) -> Sequence[int]:
-        if self._options.dry_run or not self._schema.can_convert:
+        if self._options.dry_run:
             return ()
         return self._target.accepted_ids(data.collection, self._series(data))
 

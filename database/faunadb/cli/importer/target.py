@@ -12,7 +12,6 @@ from heapq import merge
 import msgspec
 
 from faunadb.cli.cluster_client import ClusterClient, RequestRefused
-from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.report import typechecked_advice
 from faunadb.fql.importing.messages import (
     CONSTRAINT_BUILDING,
@@ -24,7 +23,6 @@ from faunadb.fql.importing.messages import (
     BatchResult,
     Collisions,
     ComparedImport,
-    ConvertedImport,
     SchemaImport,
     SchemaResult,
 )
@@ -85,19 +83,7 @@ class Target(ClusterClient):
 
     def import_batch(self, batch: BatchImport, lines: Sequence[bytes]) -> BatchResult:
         body = b"\n".join([msgspec.json.encode(batch), *lines])
-        try:
-            return self.post_json(PATH, body, BatchResult)
-        except RequestRefused as error:
-            is_refused_action = (
-                isinstance(batch, ConvertedImport) and error.code == "invalid_request"
-            )
-            if is_refused_action and not self.import_schema(SchemaImport(dry_run=True)).can_convert:
-                raise ImportFailed(
-                    "the cluster's leader is older than this command, and would convert values by "
-                    "other rules. Finish the upgrade of the cluster and run the command again, or "
-                    "use the command of the cluster's version."
-                ) from None
-            raise
+        return self.post_json(PATH, body, BatchResult)
 
     def collisions(self, batch: BatchImport, lines: Sequence[bytes]) -> Collisions:
         header = ComparedImport(**msgspec.structs.asdict(batch))

@@ -207,7 +207,7 @@ class CollectionShape(msgspec.Struct, frozen=True):
 class SchemaResult(msgspec.Struct, frozen=True):
     """The number of definitions that were created, and every collection by name and alias.
 
-    `can_convert` is whether the member accepts a `ConvertedImport` and an `AcceptedIds`.
+    `can_convert` is always true. The commands of 0.6.0 send no `AcceptedIds` without it.
     `access_rules` are the created roles and access providers, such as "role customer".
     """
 

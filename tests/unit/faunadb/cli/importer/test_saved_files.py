@@ -8,13 +8,12 @@ from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 
-import httpx
 import pytest
 
 from faunadb.cli.importer.sources import tables
 from faunadb.cli.importer.sources.files import SourceFile
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from support.importing import ImportHarness, tagged, write_export
+from support.importing import tagged, write_export
 
 NAMES = ["Wałęsa", "Müller, Jo", "a;b", 'say "hi"', "it's 'x','y'", "two\nlines", "a|b", "x\ty"]
 TYPES = {"units": "Int", "price": "Double", "added": "Date", "seen": "Time", "open": "Boolean"}
@@ -454,18 +453,3 @@ def test_index_of_pandas_is_explained_if_the_schema_lacks_it(importer):
     declare(importer, "n: Int")
 
     assert "index=False" in load(importer, ",n\n0,5", status=3).stdout
-
-
-def test_member_with_other_rules_gets_exports_but_no_rows(tmp_path, folder):
-    class OtherMember(ImportHarness):
-        def handle(self, request):
-            body = request.content.replace(b'"action":"convert"', b'"action":"unknown"')
-            response = super().handle(httpx.Request("POST", request.url, content=body))
-            fields = {k: v for k, v in response.json().items() if k != "can_convert"}
-            return httpx.Response(response.status_code, json=fields)
-
-    importer = OtherMember(tmp_path)
-
-    assert "Finish the upgrade" in load(importer, "n\n1", status=1).stderr
-    importer.run(write_export(folder, {"A": [tagged("A", 1, n="x")]}))
-    assert [{"n": "x"}] == documents(importer)
