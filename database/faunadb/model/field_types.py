@@ -127,7 +127,7 @@ def admits(field_type: FieldType, value: Value, check_time: CheckTime = lambda: 
             known = all(
                 admits(field, value.get(name), check_time) for name, field in fields.items()
             )
-            others = [item for name, item in value.items() if name not in fields]
+            others = [one for name, one in value.items() if name not in fields and one is not None]
             return known and all(
                 rest is not None and admits(rest, item, check_time) for item in others
             )

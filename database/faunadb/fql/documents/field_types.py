@@ -13,6 +13,7 @@ from faunadb.fql.documents.field_checks import run_checks
 from faunadb.fql.documents.type_errors import TypeMismatch, check_parts, find_mismatches
 from faunadb.fql.documents.write_plan import Default, StoredCode, write_plan
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
+from faunadb.fql.runtime.declared_numbers import with_declared_numbers
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.sizes import charge_value
@@ -76,7 +77,10 @@ def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Field
     An explicit null is kept. An absent field of an object type is created, with its nested
     defaults.
     """
-    return _filled(rt, write_plan(rt, definition).defaults, provided, ())
+    filled = _filled(rt, write_plan(rt, definition).defaults, provided, ())
+    if names := {name for name, value in filled.items() if value is not provided.get(name)}:
+        return with_declared_numbers(rt, definition, filled, names)
+    return filled
 
 
 def _filled(rt: Runtime, defaults: tuple[Default, ...], provided: Fields, path: Path) -> Fields:

@@ -5,7 +5,7 @@ The order of the checks determines which error a client sees, and matches Fauna'
 1. The query may write.
 2. No computed field is assigned.
 3. An explicit ID is valid.
-4. The values can be stored, and `ttl` is separated from them.
+4. The values can be stored, and `ttl` is separated from them. Numbers get their declared types.
 5. The caller has the privilege.
 6. An explicit ID is unused.
 7. No reserved field is assigned, and no dotted name is mistaken for a path.
@@ -33,6 +33,7 @@ from faunadb.fql.runtime.authorization import (
     require_privilege,
 )
 from faunadb.fql.runtime.budget import ENTRY_STEPS, WRITE_STEPS
+from faunadb.fql.runtime.declared_numbers import with_declared_numbers
 from faunadb.fql.runtime.documents import from_stored, not_found_error, read
 from faunadb.fql.runtime.errors import constraint_error, query_error
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
@@ -114,6 +115,7 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
         reject_computed_fields(definition, data, "create", subject)
     doc_id = explicit_id(rt, data, subject) if has_id else None
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
+    provided = with_declared_numbers(rt, definition, provided, provided)
     doc = Doc(coll, rt.view.free_id(coll) if doc_id is None else doc_id)
     if rt.pages is not None:
         rt.pages.check_write(rt, doc, None)
@@ -255,7 +257,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
     if raw or "ttl" not in data:  # A renewal must not shorten the lifetime.
         ttl = document.ttl and max(document.ttl, ttl or document.ttl)
-    stored = apply_patch(document.data, provided)
+    stored = with_declared_numbers(rt, definition, apply_patch(document.data, provided), provided)
     updated = authorize_update(rt, document, stored, ttl)
     authorize_expiry(rt, document, ttl)
     if not raw:
@@ -291,6 +293,7 @@ def replace(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
     if not raw:
         reject_computed_fields(definition, data, "update", subject)
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
+    provided = with_declared_numbers(rt, definition, provided, provided)
     updated = authorize_update(rt, document, without_nulls(provided), ttl)
     authorize_expiry(rt, document, ttl)
     if not raw:

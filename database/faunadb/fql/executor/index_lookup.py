@@ -13,6 +13,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.search import SearchSet, search_call
 from faunadb.fql.executor.sets import AllSet, IndexSet
 from faunadb.fql.runtime.authorization import may_list
+from faunadb.fql.runtime.declared_numbers import as_indexed
 from faunadb.fql.runtime.documents import collection_name, read
 from faunadb.fql.runtime.errors import (
     NotIndexable,
@@ -49,13 +50,13 @@ def index_call(
         has_terms = len(args) > 2 or (len(args) == 2 and term_count == 1 and type(args[1]) is str)
         if term_count and not has_terms:
             return search_call(rt, coll, index, None, args)
-        return search_call(rt, coll, index, _terms(rt, args[:term_count]), args[term_count:])
-    terms = _terms(rt, args[:term_count])
+        return search_call(rt, coll, index, _terms(rt, coll, index, args), args[term_count:])
+    terms = _terms(rt, coll, index, args)
     lower = upper = None
     if len(args) > term_count:
         start, end = parse_range(args[term_count])
-        lower = None if start is _OPEN else index_bound(rt, index, "from", start)
-        upper = None if end is _OPEN else index_bound(rt, index, "to", end)
+        lower = None if start is _OPEN else _index_bound(rt, coll, index, "from", start)
+        upper = None if end is _OPEN else _index_bound(rt, coll, index, "to", end)
     return IndexSet(
         coll.id,
         index.name,
@@ -69,11 +70,13 @@ def index_call(
     )
 
 
-def _terms(rt: Runtime, args: Sequence[Any]) -> tuple[Any, ...]:
+def _terms(
+    rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, args: Sequence[Any]
+) -> tuple[Any, ...]:
     terms = []
-    for number, value in enumerate(args, 1):
+    for number, (path, value) in enumerate(zip(index.terms, args, strict=False), 1):
         try:
-            terms.append(to_stored(rt, value))
+            terms.append(as_indexed(rt, coll, path, to_stored(rt, value)))
         except QueryError as error:
             if error.code != "invalid_type":
                 raise
@@ -139,16 +142,15 @@ def parse_range(value: Any) -> tuple[Any, Any]:
     return value.get("from", _OPEN), value.get("to", _OPEN)
 
 
-def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bound | None:
+def _index_bound(
+    rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, end: str, value: Any
+) -> Bound | None:
     """Convert the "from" or "to" end of an index range. Raises `invalid_argument`."""
     if not index.values:
         doc_id = document_bound(rt, end, value)
         return None if doc_id is None else Bound((), doc_id)
-    items = value if type(value) is list else [value]
-    if type(value) is list and len(index.values) == 1:
-        # Null sorts last, so appending it includes every array that starts with this prefix.
-        # In descending order, those arrays precede the prefix itself.
-        items = [[*value, None] if end == "to" and not index.values[0].descending else value]
+    is_prefix = type(value) is list and len(index.values) == 1
+    items = value if type(value) is list and not is_prefix else [value]
     if len(items) > len(index.values):
         raise invalid_argument(
             "range", f"The field `{end}` can have at most {len(index.values)} values"
@@ -159,7 +161,7 @@ def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bo
             converted.append(_covered_id(item))
             continue
         try:
-            converted.append(to_stored(rt, item))
+            converted.append(as_indexed(rt, coll, covered.path, to_stored(rt, item)))
         except QueryError as error:
             if error.code != "invalid_type":
                 raise
@@ -167,6 +169,10 @@ def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bo
                 "range",
                 f"The `{end}` field should be either an indexable value or an array of values",
             ) from None
+    if is_prefix and end == "to" and not index.values[0].descending and type(converted[0]) is list:
+        # Null sorts last, so appending it includes every array that starts with this prefix.
+        # In descending order, those arrays precede the prefix itself.
+        return Bound(([*converted[0], None],))
     return Bound(tuple(converted))
 
 

@@ -32,6 +32,7 @@ from faunadb.fql.importing.scalars import (
 )
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.type_conversion import to_field_type
+from faunadb.model.exact_numbers import with_exact_numbers
 from faunadb.model.field_types import ReferenceTo, Scalar, admits
 from faunadb.model.values import Date, Ref, Time, Value
 
@@ -191,6 +192,11 @@ class Conversions:
         kind = type(value)
         if value is None or expected.is_any or admits(expected.type, value):
             return value
+        if (
+            kind in (int, float)
+            and (exact := with_exact_numbers(expected.type, value)) is not value
+        ):
+            return exact
         is_missing = kind is str and value.strip().lower() in MISSING
         if self._batch.has_hashed_ids and len(expected.collections) == 1:
             if kind not in (Ref, list) and not is_missing:

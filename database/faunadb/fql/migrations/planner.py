@@ -29,6 +29,7 @@ from faunadb.fql.runtime.state import OBSERVATION, Runtime
 from faunadb.fql.runtime.storable import to_stored
 from faunadb.fql.runtime.type_conversion import collection_resolver
 from faunadb.fql.runtime.values import Lambda
+from faunadb.model.exact_numbers import with_exact_numbers
 from faunadb.model.field_types import ANY, ObjectOf, admits
 from faunadb.model.migration_steps import Add, Step
 from faunadb.model.values import Value
@@ -130,6 +131,7 @@ def _evaluate_default(rt: Runtime, default: FillValue) -> Value:
         rt.effect_scope = place
     if rt.unique_values != unique_values:
         raise SharedFillValue(default.path)
+    stored = with_exact_numbers(default.field_type, stored)
     if not admits(default.field_type, stored):
         reason = f"Value has type {type_name(found)}, which the field does not admit."
         raise _conversion_error(default, "backfill value", reason)

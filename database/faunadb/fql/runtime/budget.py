@@ -93,7 +93,7 @@ SMALL_BUILT_INS = {
     "Math": """E Infinity NaN PI abs acos asin atan ceil cos cosh degrees exp floor hypot log log10
         max mean min pow radians round sign similarity sin sinh sqrt sum tan tanh trunc""",
     "Null#": "toString",
-    "Number#": "toString",
+    "Number#": "toFixed toInt toString",
     "Object": "assign entries fromEntries hasPath keys select toString values",
     "Query": "identity isEnvProtected isEnvTypechecked token",
     "Role": f"{_LOOKUP} byName",

@@ -1,4 +1,4 @@
-"""The `Math` module, and `toString()` for numbers, Booleans and null."""
+"""The `Math` module, the methods of numbers, and `toString()` for Booleans and null."""
 
 import math
 from collections.abc import Callable
@@ -23,8 +23,11 @@ from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.fql.runtime.registry import getter, method
 from faunadb.fql.runtime.state import READ, Runtime
 from faunadb.fql.runtime.values import SetValue
+from faunadb.model.exact_numbers import with_exact_numbers
+from faunadb.model.field_types import Scalar
 
 _PLACES_MAX = 400  # No number has a digit this far from the decimal point.
+_FIXED_DIGITS_MAX = 100
 _DECIMALS = Context(prec=2 * _PLACES_MAX)
 
 
@@ -76,6 +79,36 @@ def number_to_string(rt: Runtime, this: Number) -> str:
     [1.5, 2.0, 12345678.9].map(.toString()) // => ["1.5", "2", "1.23456789E7"]
     """
     return display(rt, this)
+
+
+@method("Number#", "toInt", "() => Number", extension=True)
+def to_int(rt: Runtime, this: Number) -> Number:
+    """Return the integer that equals the number, or fail if it has a fraction or exceeds 2^53.
+
+    Round it first with `Math.round`, `Math.floor` or `Math.trunc`. An integer is returned as it is.
+
+    Math.round(1999 * 0.19, 0).toInt() // => 380
+    """
+    if type(this) is not float:
+        return this
+    whole = with_exact_numbers(Scalar("Long"), this)
+    if type(whole) is not int:
+        reason = f"{display(rt, this)} is not a whole number of at most 2^53"
+        raise invalid_argument("this", reason, ("Round it first, as in `Math.round(x, 0)`.",))
+    return narrow(whole)
+
+
+@method("Number#", "toFixed", "(digits: Int) => String", extension=True)
+def to_fixed(rt: Runtime, this: Number, digits: int) -> str:
+    """Return the number with 0 to 100 `digits` after the point, rounded as by `Math.round`.
+
+    [(1999 / 100.0).toFixed(2), 5.toFixed(2), 1.005.toFixed(2)] // => ["19.99", "5.00", "1.01"]
+    """
+    if not 0 <= digits <= _FIXED_DIGITS_MAX:
+        raise invalid_argument("digits", f"expected 0 to {_FIXED_DIGITS_MAX}, received {digits}")
+    if not math.isfinite(this):
+        return display(rt, this)
+    return f"{_quantized(this, digits, ROUND_HALF_UP):zf}"
 
 
 @method("Boolean#", "toString", "() => String")
@@ -343,11 +376,15 @@ def trunc(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
     return _to_precision(x, precision, ROUND_DOWN)
 
 
+def _quantized(x: Number, precision: int, rounding: str) -> Decimal:
+    unit = Decimal((0, (1,), max(-_PLACES_MAX, min(-precision, _PLACES_MAX))))
+    return shortest_decimal(x).quantize(unit, rounding, _DECIMALS)
+
+
 def _to_precision(x: Number, precision: int, rounding: str) -> Number:
     if not math.isfinite(x):
         return x
-    unit = Decimal((0, (1,), max(-_PLACES_MAX, min(-precision, _PLACES_MAX))))
-    rounded = shortest_decimal(x).quantize(unit, rounding, _DECIMALS)
+    rounded = _quantized(x, precision, rounding)
     if type(x) is not float:
         return as_long(int(rounded))
     return float(rounded) or 0.0  # An amount such as -0.001 must not be displayed as -0.

@@ -109,6 +109,20 @@ def integral(rounding):
     return lambda a: a if are_integers(a) else float(Decimal(a).to_integral_value(rounding))
 
 
+def whole(a):
+    if are_integers(a):
+        return a
+    require(math.isfinite(a) and a == int(a) and abs(a) <= 2**53, "invalid_argument")
+    return int(a)
+
+
+def fixed(a, digits):
+    require(0 <= digits <= 100, "invalid_argument")
+    units = math.floor(abs(Fraction(str(a))) * 10**digits + Fraction(1, 2))
+    text = str(units).zfill(digits + 1)
+    return "-" * (a < 0 < units) + (f"{text[:-digits]}.{text[-digits:]}" if digits else text)
+
+
 def rounded(a, precision, *, half):
     """Round the digits with which `a` is written, after adding `half` of the last unit."""
     if not math.isfinite(a):
@@ -156,6 +170,9 @@ LAWS = [
     Law("Math.floor(a)", integral("ROUND_FLOOR"), NUMBERS),
     Law("Math.round(a, b)", partial(rounded, half=Fraction(1, 2)), NUMBERS + AMOUNTS, PRECISIONS),
     Law("Math.trunc(a, b)", partial(rounded, half=0), NUMBERS + AMOUNTS, PRECISIONS),
+    Law("a.toInt()", whole, [*NUMBERS, 380.0, 2.0**53, 2.0**53 + 2]),
+    Law("a.toFixed(b)", fixed, [*filter(math.isfinite, NUMBERS), *AMOUNTS], [-1, 0, 2, 100, 101]),
+    Law("a.toFixed(2) == a.toString()", lambda _: True, [math.nan, math.inf, -math.inf]),
     Law("Math.max(a, b)", partial(max, key=rank), NUMBERS, NUMBERS),
     Law("Math.min(a, b)", partial(min, key=rank), NUMBERS, NUMBERS),
     Law("Math.pow(a, b)", double_power, NUMBERS, NUMBERS),
