@@ -7,6 +7,7 @@ import json
 import random
 from collections import Counter
 from contextlib import contextmanager
+from unittest.mock import Mock
 
 import pytest
 
@@ -313,9 +314,14 @@ def test_history_is_kept_for_a_check_that_advances():
 
 
 @pytest.mark.parametrize("steps", by_effort([1], [1, 4, 7, 18, 40, 54]))
-def test_check_without_spare_space_writes_nothing_keeps_no_history_and_ends_later(steps):
+def test_check_without_spare_space_writes_nothing_keeps_no_history_and_ends_later(
+    monkeypatch, steps
+):
     leader = filled(off_by_one)
     take_steps(leader, steps)
+    running = len(leader.workers.jobs)
+    check_step = Mock(wraps=writer.check_step)
+    monkeypatch.setattr(writer, "check_step", check_step)
     leader.snapshots.has_spare = leader.workers.holds_builds = False
     run_workers(leader)
     survey(leader)  # A new build of the totals records that it waits.
@@ -324,6 +330,7 @@ def test_check_without_spare_space_writes_nothing_keeps_no_history_and_ends_late
 
     assert survey(leader).unchecked
 
+    assert check_step.call_count <= running
     assert last_ts == leader.state.last_ts
     assert survey(leader).unchecked <= leader.member.leadership.indexes_waiting_for_space
     assert 1 == removable_versions(leader, HALF_HOUR_US)
