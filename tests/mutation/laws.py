@@ -13,6 +13,7 @@ REPAIR = f"{CHECKS}::test_wrong_entries_and_totals_are_repaired_while_clients_re
 CHANGES = "tests/unit/faunadb/node/query/test_schema_changes.py"
 SETS = "fql/executor/sets.py"
 PAGE_TIME = "fql/runtime/page_time.py"
+KINDS_LAW = "test_read_is_refused_exactly_if_a_declared_field_meets_another_kind"
 CHECK = "store/catalog/index_check.py"
 
 MUTATIONS = (
@@ -69,21 +70,21 @@ MUTATIONS = (
     ),
     Mutation(
         name="client chooses the snapshot of a cursor",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="return ts == issued_us or (is_known and ts > issued_us)",
         new="return True",
         test=f"{PAGES}::test_time_that_a_client_appends_reveals_no_history",
     ),
     Mutation(
         name="cursor survives a change of the code that sorts it",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="if flags[2:] and flags[2] != order_digest(rt, tree):",
         new="if False:",
         test=f"{CHANGES}::test_cursor_continues_its_order_or_fails_after_a_change_of_code",
     ),
     Mutation(
         name="cursor includes the later writes of its query",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="rt.view.before_writes_us if rt.may_write else",
         new="0 if False else",
         test=f"{PAGES}::test_loop_that_moves_its_documents_visits_each_once",
@@ -118,21 +119,21 @@ MUTATIONS = (
     ),
     Mutation(
         name="page of a function with a role shows what its filter now excludes by a reference",
-        file="fql/executor/later_pages.py",
+        file="fql/executor/pagination/later_pages.py",
         old="current, _ = present.run(rt, page, rt, source, size, cursor.position)",
         new="current = items",
         test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),
     Mutation(
         name="frozen page of a job shows what the function's filter now excludes",
-        file="fql/executor/later_pages.py",
+        file="fql/executor/pagination/later_pages.py",
         old="if cursor.is_frozen or ",
         new="if ",
         test=f"{LAWS}/test_page_jobs.py::test_filter_of_a_function_is_tested_for_every_later_page",
     ),
     Mutation(
         name="cursor of a function with a role reads the present",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="if guards_access(rt, rt.context) and (ts != now or held is None):",
         new="if False:",
         test=SNAPSHOT,
@@ -153,7 +154,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="caller chooses the commit time of a function's cursor",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="if key and not time_signatures.is_signed(key, time_text, signature):",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_time_of_a_function_cannot_be_changed",
@@ -222,6 +223,20 @@ MUTATIONS = (
         old="    if data or replace or doc.coll != SystemCollection.COLLECTION:",
         new="    if replace or doc.coll != SystemCollection.COLLECTION:",
         test=f"{LAWS}/test_rules.py::test_acknowledged_change_of_a_definition_is_in_force",
+    ),
+    Mutation(
+        name="read compares a declared field with another kind of type",
+        file="fql/typecheck/proven_mistakes.py",
+        old="check(types.without_fields()).other_kinds",
+        new="check(types).other_kinds",
+        test=f"{LAWS}/test_compared_kinds.py::{KINDS_LAW}",
+    ),
+    Mutation(
+        name="test of an argument for null excuses a comparison of another kind",
+        file="fql/typecheck/expressions.py",
+        old="    if inference.uses.is_present.get(id(condition)) and",
+        new="    if False and",
+        test=f"{LAWS}/test_compared_kinds.py::test_date_is_not_compared_with_a_time",
     ),
     Mutation(
         name="unique constraint becomes active before its build",

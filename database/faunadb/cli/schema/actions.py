@@ -12,7 +12,14 @@ from faunadb.api.endpoints.ansi import colored
 from faunadb.backoff import next_pause_s
 from faunadb.cli.output import ProgressLine, echo, show_result
 from faunadb.cli.schema.client import Changes, SchemaChanged, SchemaClient, Staged
-from faunadb.cli.schema.directory import Files, check_targets, read_files, read_schema, write_file
+from faunadb.cli.schema.directory import (
+    Files,
+    check_targets,
+    read_files,
+    read_schema,
+    visible_name,
+    write_file,
+)
 
 POLL_S = 0.1
 POLL_MAX_S = 2.0
@@ -46,7 +53,11 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
             "pulling requires an admin secret. This secret cannot read roles and access providers, "
             "so a push of the pulled files would delete them."
         )
-    remote = listing.contents
+    remote = dict(listing.contents)
+    for name in listing.contents:
+        if (visible := visible_name(name, remote)) != name:
+            remote[visible] = remote.pop(name)
+            click.echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
     changed = sorted(name for name in {*local, *remote} if local.get(name) != remote.get(name))
     check_targets(directory, remote, changed)
     losses = [
@@ -75,7 +86,7 @@ def diff(
     else:
         echo("No differences.")
     _show_warnings(preview.warnings, shown=preview.diff)
-    _list("A push needs confirmation, because it would:", preview.confirmations)
+    _list("A push needs confirmation, because it would:", preview.confirm)
     if preview.staged_schema == "other":
         echo(f"A push would be refused: {_OTHER_IS_STAGED}")
     _list("A push would build in the background:", preview.builds)
@@ -102,7 +113,7 @@ def push(
     _show_diff(preview.diff)
     if fail_on_warnings:
         _reject_warnings(preview)
-    _confirm(preview.confirmations, is_confirmed=is_confirmed)
+    _confirm(preview.confirm, is_confirmed=is_confirmed)
     if only_stage:
         database.update(files, preview.version, staged=True)
         _show_status(database.staged(), database.builds())
@@ -150,7 +161,7 @@ def _approve(staged: Staged, shown: Changes, *, is_confirmed: bool, fail_on_warn
     _show_warnings(staged.warnings, shown="\n".join(shown.warnings))
     if fail_on_warnings:
         _reject_warnings(staged)
-    added = [each for each in staged.confirmations if each not in shown.confirmations]
+    added = [each for each in staged.confirm if each not in shown.confirm]
     _confirm(added, is_confirmed=is_confirmed)
 
 
@@ -184,7 +195,7 @@ def status(database: SchemaClient) -> None:
     staged = database.staged()
     _show_diff(staged.diff)
     _show_warnings(staged.warnings)
-    _list("A commit needs confirmation, because it would:", staged.confirmations)
+    _list("A commit needs confirmation, because it would:", staged.confirm)
     _show_status(staged, builds := database.builds())
     _list(_FAILED_INDEXES, failed_indexes := database.failed_indexes())
     failure = staged.pending_summary if staged.status == "failed" else None
@@ -203,7 +214,7 @@ def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool
     shown = _require_staged(database)
     _show_diff(shown.diff)
     _show_warnings(shown.warnings)
-    _confirm(shown.confirmations, is_confirmed=is_confirmed)
+    _confirm(shown.confirm, is_confirmed=is_confirmed)
     staged = _await_builds(database) if shown.status == "pending" else shown
     if (staged.diff, staged.destructive) != (shown.diff, shown.destructive):
         raise SchemaChanged
@@ -227,7 +238,7 @@ def _changes(source: Changes) -> dict[str, object]:
     return {
         "diff": source.diff,
         "destructive": source.destructive,
-        "confirm": source.confirmations,
+        "confirm": source.confirm,
         "warnings": source.warnings,
     }
 

@@ -15,13 +15,12 @@ from typing import Any
 from faunadb.fql.executor import subqueries
 from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.documents import documents_of
-from faunadb.fql.executor.cursors import encode_cursor, encode_event_source
-from faunadb.fql.executor.pages import page
+from faunadb.fql.executor.pagination.cursors import encode_cursor, encode_event_source
+from faunadb.fql.executor.pagination.pages import page
 from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.runtime.columns import Column
 from faunadb.fql.runtime.display import debug
 from faunadb.fql.runtime.documents import (
-    SPECIAL_FIELDS,
     all_fields,
     collection_name,
     from_stored,
@@ -44,6 +43,7 @@ from faunadb.fql.wire.result import (
     SetTokenResult,
     TokenResult,
 )
+from faunadb.model.schema import SPECIAL_FIELDS
 from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid
 
 SET_DEPTH_MAX = 10

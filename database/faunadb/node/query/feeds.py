@@ -26,8 +26,8 @@ from faunadb.errors import Forbidden, InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
 from faunadb.fql.executor.computed_index import IndexFieldEvaluator
-from faunadb.fql.executor.cursor_fields import OutdatedCursor
-from faunadb.fql.executor.cursors import DecodedCursor, decode_event_source
+from faunadb.fql.executor.pagination.cursor_fields import OutdatedCursor
+from faunadb.fql.executor.pagination.cursors import DecodedCursor, decode_event_source
 from faunadb.fql.executor.set_events import (
     EventType,
     SourceParts,
@@ -37,7 +37,7 @@ from faunadb.fql.executor.set_events import (
     decompose_source,
 )
 from faunadb.fql.executor.sets import AllSet, IndexSet, SingleSet
-from faunadb.fql.optimizer.planner import IndexPlanner
+from faunadb.fql.optimizer.selection import IndexPlanner
 from faunadb.fql.runtime.authorization import may_list, may_list_history
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
@@ -96,7 +96,7 @@ ACCESS_READS_MAX = 12  # the keys and ranges of its caller that a stream watches
 FEW_CHANGES = 2  # are cheaper to evaluate than to plan for
 
 _encode = msgspec.json.Encoder().encode
-_FAILED = object()  # the outcome of an event whose computation raises an error
+_FAILED = sentinel("_FAILED")  # the outcome of an event whose computation raises an error
 Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
 
