@@ -50,6 +50,7 @@ from devcluster.tool_versions import (
     PYTHON_OF_HOST,
     PYTHON_OWN_LIBRARIES,
     PYTHON_PREBUILT,
+    QUICK_COMPILATION,
     RCLONE_FROM_SOURCE,
     RCLONE_PREBUILT,
     REDIS,
@@ -63,8 +64,6 @@ from devcluster.tool_versions import (
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 BUILD_SECONDS_MAX = 3 * 3600.0  # kube-local takes 6 min here; another machine may be much slower
-# Omitting inlining and debug information saves about 40% of the compiler's time.
-QUICK_COMPILATION = "-gcflags=all=-l -dwarf=false"
 PAUSE_IMAGE = "docker.io/fauna-local/pause:1"
 BASE_IMAGE = "docker.io/fauna-local/base:1"
 WORKSHOP_IMAGE = "docker.io/fauna-local/workshop:1"

@@ -52,7 +52,7 @@ PROGRAMS = {  # what each provider needs to start a cluster and deploy the opera
 }
 # The programs that may come from the PATH: the arguments that print a version, and the oldest one.
 FROM_PATH = {
-    KIND: (("version",), (0, 27)),  # An older kind cannot load images into the pinned nodes.
+    KIND: (("version",), (0, 34)),  # An older kind does not support the pinned nodes.
     KUBECTL: (("version", "--client"), (1, 31)),
     HELM: (("version", "--short"), (3, 17)),
 }

@@ -103,7 +103,7 @@ def test_down_does_not_call_docker_without_a_kind_cluster(tmp_path: Path, docker
 @pytest.mark.parametrize(
     ("recipe", "folder", "script", "is_used"),
     [
-        (KIND, "bin", "echo kind v0.30.0 go1.24.6 linux/amd64", True),
+        (KIND, "bin", "echo kind v0.34.0 go1.27.5 linux/amd64", True),
         (KIND, "bin", "echo kind v0.9.0 go1.15.2 linux/amd64", False),
         (HELM, "bin", "echo v4.0.1+g12500dd", True),
         (HELM, "bin", "exit 1", False),

@@ -68,7 +68,7 @@ def test_patches_reach_the_configuration_of_kubeadm(folder: Path) -> None:
     [file] = folder.glob("*control-plane.kubeadm")
     found = {each["kind"]: each for each in load_yaml_documents(file.read_text())}
     arguments = found["ClusterConfiguration"]["apiServer"]["extraArgs"]
-    assert f"{min(ports)}-{max(ports)}" == arguments["service-node-port-range"]
+    assert {"name": "service-node-port-range", "value": f"{min(ports)}-{max(ports)}"} in arguments
     assert "1s" == found["KubeletConfiguration"]["crashLoopBackOff"]["maxContainerRestartPeriod"]
 
 
