@@ -1,34 +1,35 @@
-"""Runs the queries of the guide to vector search, with letter counts in place of its model."""
+"""Runs the guide to vector search in a new environment, with its library and its model."""
 
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from integration.clients.test_client_real import TIMEOUT_S, DevServer
+from integration.clients.test_client_real import DevServer
+from support.installations import INSTALL_S_MAX, run_in_new_environment
+from support.manual import read_page
 
 pytestmark = pytest.mark.process
-PAGE = Path(__file__).parents[3] / "docs/how-to/vector-search.md"
-EMBED = """
-import struct
-def embed(text):
-    return struct.pack("<128f", *[text.count(chr(code)) for code in range(128)])
-"""
 OWN_TEXT = 'search(fql("Article.all()"), "Track a parcel that has not arrived")'
 
 
-def test_guide_finds_the_nearest_articles(tmp_path: Path) -> None:
-    _model, *blocks = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+def test_guide_prints_the_articles_that_it_shows(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    page = read_page("how-to/vector-search.md")
+    [install], programs, [shown] = (
+        re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
+        for language in ("sh", "python", "text")
+    )
+    # A mirror may be slow to answer, but the library overflows with a timeout of many days.
+    monkeypatch.setenv("HF_HUB_ETAG_TIMEOUT", str(INSTALL_S_MAX))
     dev = DevServer(tmp_path)
     dev.start()
     try:
-        code = "\n".join([EMBED, *blocks, OWN_TEXT]).replace("http://localhost:8443", dev.url)
-        output = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=TIMEOUT_S)
+        code = "\n".join([*programs, OWN_TEXT]).replace("http://localhost:8443", dev.url)
+        (tmp_path / "guide.py").write_text(code)
+        output = run_in_new_environment(f"{install.strip()} >&2\npython ../guide.py", tmp_path)
     finally:
         dev.stop()
 
-    lines = output.splitlines()
-    assert {"Get", "Change"} == {line.split()[1] for line in lines[2:4]}
-    assert "1.00 Track a parcel that has not arrived" == lines[4]
+    assert output.startswith(f"{shown}1.00 Track a parcel that has not arrived\n")

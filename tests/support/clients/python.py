@@ -13,7 +13,8 @@ INSTALL_S_MAX = 600.0
 def install_driver(folder: Path) -> list[str]:
     """Build and install the client in `folder`, and return the command of its driver.
 
-    The command takes one more argument, `sync` or `asyncio`.
+    The command takes one more argument, `sync` or `asyncio`. The client gets the newest httpx, as
+    it does for its users. The other tests have the older one that the official driver requires.
     """
     _run("hatchling", "build", "--target", "wheel", "--directory", folder)
     (wheel,) = folder.glob("*.whl")
@@ -21,7 +22,7 @@ def install_driver(folder: Path) -> list[str]:
     python = folder / "venv/bin/python"
     _run(
         *("pip", "--python", python, "install", "--quiet", "--disable-pip-version-check"),
-        *("--no-compile", "--ignore-installed", "--constraint", ROOT / "constraints.txt", wheel),
+        *("--no-compile", "--ignore-installed", wheel),
     )
     # -I keeps the checkout off the module search path.
     return [str(python), "-I", "-W", "error", str(Path(__file__).with_name("python_driver.py"))]
