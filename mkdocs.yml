@@ -72,6 +72,7 @@ nav:
       - explanation/consistency.md
   - Operate:
       - how-to/install.md
+      - how-to/create-cluster.md
       - how-to/production-checklist.md
       - how-to/size.md
       - how-to/scale.md

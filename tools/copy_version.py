@@ -8,14 +8,15 @@ copies, and a lint test fails if one is out of date.
 import re
 
 from devcluster.paths import REPOSITORY
-from devcluster.release import VERSION
+from devcluster.release import CHARTS, VERSION
 
 NUMBER = r"\d+\.\d+\.\d+"
 # A shell variable, or the name of an image or of a release file.
 IN_COMMANDS = r"\bVERSION=|(?:\bfauna[a-z_-]*|\$name)[:-]"
 # For each file, a regular expression for the text that precedes a copy.
 COPIES = {
-    "charts/fauna-operator/Chart.yaml": r"^version: |^appVersion: ",
+    **{f"charts/{name}/Chart.yaml": r"^version: |^appVersion: " for name in CHARTS},
+    "README.md": IN_COMMANDS,
     "clients/python/pyproject.toml": r'^version = "',
     "clients/typescript/package.json": r'^  "version": "',
     "examples/todo/package.json": IN_COMMANDS,

@@ -101,7 +101,7 @@ jobs:
           registry: ${{ env.REGISTRY_HOST }}
           username: ${{ secrets.REGISTRY_USERNAME || github.actor }}
           password: ${{ secrets.REGISTRY_PASSWORD || github.token }}
-      - name: Push the images and the chart
+      - name: Push the images and the charts
         id: push
         shell: bash # with pipefail
         run: |
@@ -114,17 +114,21 @@ jobs:
             test -s "$name.digest" # Some versions of buildah exit with 0 after a failed push.
             echo "$name=$(cat "$name.digest")" >> "$GITHUB_OUTPUT"
           done
-          helm push "release/fauna-operator-$VERSION.tgz" "oci://$REGISTRY/charts" 2>&1 | tee pushed
-          echo "chart=$(sed -n 's/^Digest: //p' pushed)" >> "$GITHUB_OUTPUT"
-      - name: Sign the images, the chart and the checksums
+          for name in fauna-operator fauna-cluster; do
+            helm push "release/$name-$VERSION.tgz" "oci://$REGISTRY/charts" 2>&1 | tee pushed
+            echo "$name-chart=$(sed -n 's/^Digest: //p' pushed)" >> "$GITHUB_OUTPUT"
+          done
+      - name: Sign the images, the charts and the checksums
         env:
           DATABASE: ${{ steps.push.outputs.faunadb }}
           OPERATOR: ${{ steps.push.outputs.fauna-operator }}
-          CHART: ${{ steps.push.outputs.chart }}
+          OPERATOR_CHART: ${{ steps.push.outputs.fauna-operator-chart }}
+          CLUSTER_CHART: ${{ steps.push.outputs.fauna-cluster-chart }}
         run: |
           cosign sign --yes --recursive "$REGISTRY/faunadb@$DATABASE"
           cosign sign --yes --recursive "$REGISTRY/fauna-operator@$OPERATOR"
-          cosign sign --yes "$REGISTRY/charts/fauna-operator@$CHART"
+          cosign sign --yes "$REGISTRY/charts/fauna-operator@$OPERATOR_CHART"
+          cosign sign --yes "$REGISTRY/charts/fauna-cluster@$CLUSTER_CHART"
           cosign sign-blob --yes --bundle release/SHA256SUMS.sigstore.json release/SHA256SUMS
       - name: Record the provenance of the files
         uses: actions/attest-build-provenance@v3

@@ -18,7 +18,7 @@ SCHEMAS = {resource.kind: root_schema(resource) for resource in RESOURCES}
 PAGES = [
     ROOT / "README.md",
     *sorted((ROOT / "docs").rglob("*.md")),
-    *sorted((ROOT / "charts/fauna-operator/templates").iterdir()),
+    *sorted(ROOT.glob("charts/*/templates/*")),
     *sorted((ROOT / "examples").rglob("*.yaml")),
 ]
 ALERTS = ROOT / "charts/fauna-operator/files/alerts.yaml"

@@ -5,6 +5,7 @@ from typing import Any
 
 import run_tests
 from devcluster.images import TARGETS
+from devcluster.release import CHARTS
 from stage_runner import ROOT
 from support.yaml_text import load_yaml
 
@@ -70,7 +71,7 @@ def test_everything_that_is_published_is_signed() -> None:
     signed = re.findall(r'^cosign sign .*"\$REGISTRY/(\S+)@', script(PUBLISH), re.MULTILINE)
     attested = inputs(PUBLISH, "actions/attest-build-provenance")
 
-    assert [*TARGETS, "charts/fauna-operator"] == signed
+    assert [*TARGETS, *(f"charts/{name}" for name in CHARTS)] == signed
     assert re.search(r"^cosign sign-blob .* release/SHA256SUMS$", script(PUBLISH), re.MULTILINE)
     assert ["SHA256SUMS", *TARGETS] == [
         (each.get("subject-checksums") or each["subject-name"]).rpartition("/")[2]

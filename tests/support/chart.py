@@ -1,12 +1,13 @@
-"""Helpers that render the Helm chart."""
+"""Helpers that render the Helm charts."""
 
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
 from devcluster.tools import program
-from support.yaml_text import load_yaml_documents
+from support.yaml_text import load_yaml, load_yaml_documents
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts/fauna-operator"
@@ -39,6 +40,20 @@ def render(
     if result.returncode:
         raise ValueError(result.stderr)
     return load_yaml_documents(result.stdout)
+
+
+def notes(chart: Path, folder: Path, *arguments: str) -> str:
+    """Return a release's notes, which Helm prints only with a server. `folder` is for a copy."""
+    templates = shutil.copytree(chart, folder / "chart") / "templates"
+    text = (templates / "NOTES.txt").read_text()
+    (templates / "_notes.tpl").write_text(f'{{{{ define "notes" }}}}{text}{{{{ end }}}}')
+    (templates / "notes.yaml").write_text('notes: {{ include "notes" . | quote }}')
+    result = helm(
+        *("template", RELEASE, str(templates.parent), "--namespace", NAMESPACE, *arguments),
+        *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES_VERSION),
+    )
+    assert 0 == result.returncode, result.stderr
+    return str(load_yaml(result.stdout)["notes"])
 
 
 def of_kind(objects: list[Object], kind: str) -> list[Object]:

@@ -1,6 +1,6 @@
 """`make release`, which builds the files of a release from the current commit.
 
-The files are the images with their SBOMs, the chart, the single-file manifest, the wheels, the npm
+The files are the images with their SBOMs, the charts, the single-file manifest, the wheels, the npm
 package and their checksums. `docs/how-to/install.md` describes them. Nothing is published.
 
 Invariants: the build reads an export of the commit, so a file that Git ignores cannot enter a
@@ -33,6 +33,7 @@ from devcluster.tools import ensure
 from prerequisites import missing_root
 
 NAME = "fauna-operator"
+CHARTS = (NAME, "fauna-cluster")
 NAMESPACE = "fauna-system"
 KUBERNETES_VERSION_MIN = "1.30.0"  # the manifest includes the admission policies
 VERSION: str = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]["version"]
@@ -60,7 +61,7 @@ def file_names(architectures: Sequence[str]) -> list[str]:
     return sorted(
         [
             *(f"{stem}{suffix}" for stem in images for suffix in (".oci.tar", ".spdx.json")),
-            f"{NAME}-{VERSION}.tgz",
+            *(f"{chart}-{VERSION}.tgz" for chart in CHARTS),
             f"{NAME}-{VERSION}.yaml",
             f"faunadb_kubernetes-{VERSION}-py3-none-any.whl",
             f"fauna_client-{VERSION}-py3-none-any.whl",
@@ -84,8 +85,8 @@ def build(registry: str, architectures: Sequence[str]) -> str:
         source, files = Path(temporary, "source"), Path(temporary, "files")
         export(REPOSITORY, commit, source)
         files.mkdir()
-        with stage("packaging the chart and the manifest"):
-            package_chart(registry, files, source)
+        with stage("packaging the charts and the manifest"):
+            package_charts(registry, files, source)
             (files / f"{NAME}-{VERSION}.yaml").write_text(manifest(registry, VERSION, source))
         with stage("building the wheels and the npm package"):
             _build_packages(source, Path(temporary, "venv"), files)
@@ -153,15 +154,14 @@ def manifest(registry: str, tag: str, source: Path = REPOSITORY) -> str:
     )
 
 
-def package_chart(registry: str, folder: Path, source: Path = REPOSITORY) -> Path:
-    """Package the chart with the images in `registry` as its defaults, and return the archive."""
+def package_charts(registry: str, folder: Path, source: Path = REPOSITORY) -> None:
+    """Package the charts into `folder`. The operator's has the images in `registry` as defaults."""
     with tempfile.TemporaryDirectory() as temporary:
-        chart = Path(shutil.copytree(source / "charts" / NAME, Path(temporary, NAME)))
-        values = (chart / "values.yaml").read_text()
-        values = values.replace(f"repository: {NAME}\n", f"repository: {registry}/{NAME}\n")
-        (chart / "values.yaml").write_text(values)
-        run(ensure(HELM), "package", chart, "--destination", folder)
-    return folder / f"{NAME}-{VERSION}.tgz"
+        charts = shutil.copytree(source / "charts", Path(temporary, "charts"))
+        values = charts / NAME / "values.yaml"
+        default = f"repository: {NAME}\n"
+        values.write_text(values.read_text().replace(default, f"repository: {registry}/{NAME}\n"))
+        run(ensure(HELM), "package", *(charts / name for name in CHARTS), "--destination", folder)
 
 
 def write_checksums(folder: Path) -> None:

@@ -1,18 +1,29 @@
 """A shell for running the `kubectl` and `kubectl fauna` commands of the manual."""
 
 import os
-import stat
 import subprocess
 import sys
 from pathlib import Path
 
+from devcluster.cluster import Cluster
 from devcluster.deploy import READY_SECONDS_MAX, Database
 from devcluster.paths import REPOSITORY
+from devcluster.tool_versions import HELM
+from devcluster.tools import program
 
 TIMEOUT_S = READY_SECONDS_MAX  # a command may wait for a new cluster
 PLUGIN = """#!/bin/sh
 exec {python} -m fauna_plugin "$@"
 """
+
+
+def install_programs(cluster: Cluster, folder: Path) -> None:
+    """Put kubectl, helm and the plugin into `folder`."""
+    (folder / "kubectl").symlink_to(cluster.kubectl_program)
+    (folder / "helm").symlink_to(program(HELM))
+    plugin = folder / "kubectl-fauna"
+    plugin.write_text(PLUGIN.format(python=sys.executable))
+    plugin.chmod(0o755)
 
 
 class Terminal:
@@ -21,10 +32,7 @@ class Terminal:
     def __init__(self, database: Database, folder: Path) -> None:
         self.database = database
         cluster = self.database.cluster
-        plugin = folder / "kubectl-fauna"
-        plugin.write_text(PLUGIN.format(python=sys.executable))
-        plugin.chmod(plugin.stat().st_mode | stat.S_IXUSR)
-        (folder / "kubectl").symlink_to(cluster.kubectl_program)
+        install_programs(cluster, folder)
         self._environment = {
             **os.environ,
             "PATH": f"{folder}:{os.environ['PATH']}",

@@ -40,8 +40,10 @@ def test_manifest_is_complete_and_uses_the_registry() -> None:
 
 
 @pytest.mark.slow
-def test_packaged_chart_needs_no_values(tmp_path: Path) -> None:
-    archive = release.package_chart(REGISTRY, tmp_path)
+def test_packaged_charts_need_no_values(tmp_path: Path) -> None:
+    release.package_charts(REGISTRY, tmp_path)
+    cluster, archive = sorted(tmp_path.iterdir())
+    assert "kind: FaunaCluster" in helm("template", str(cluster), "--kube-version=1.30.0").stdout
     rendered = helm("template", str(archive), "--kube-version=1.30.0", "--set=crds.install=false")
 
     found = images(load_yaml_documents(rendered.stdout))

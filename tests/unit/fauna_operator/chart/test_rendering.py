@@ -20,6 +20,7 @@ from support.chart import (
     Object,
     helm,
     names,
+    notes,
     of_kind,
     render,
 )
@@ -286,7 +287,7 @@ def test_monitoring_objects_are_rendered_when_their_apis_exist(default: list[Obj
 
 
 def test_dashboard_config_map_has_the_grafana_label() -> None:
-    [found] = of_kind(render("monitoring.dashboard=true"), "ConfigMap")
+    _images, found = of_kind(render("monitoring.dashboard=true"), "ConfigMap")
     assert "1" == found["metadata"]["labels"]["grafana_dashboard"]
     assert {"cluster.json"} == set(found["data"])
     assert "FaunaCluster" == json.loads(found["data"]["cluster.json"])["title"]
@@ -370,16 +371,7 @@ def test_every_value_is_described() -> None:
 def test_install_notes_explain_the_chosen_values(
     setting: str, expected: str, tmp_path: Path
 ) -> None:
-    copy = tmp_path / "chart"
-    shutil.copytree(CHART, copy)
-    notes = (copy / "templates/NOTES.txt").read_text()  # helm prints them only with a server
-    (copy / "templates/_notes.tpl").write_text(f'{{{{ define "notes" }}}}{notes}{{{{ end }}}}')
-    (copy / "templates/notes.yaml").write_text('notes: {{ include "notes" . | quote }}')
-    result = helm(
-        *("template", RELEASE, str(copy), "--namespace", NAMESPACE, "--set", setting),
-        *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES_VERSION),
-    )
-    assert expected in load_yaml(result.stdout)["notes"]
+    assert expected in notes(CHART, tmp_path, "--set", setting)
 
 
 @pytest.mark.parametrize(
