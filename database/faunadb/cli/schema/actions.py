@@ -57,7 +57,7 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
     for name in listing.contents:
         if (visible := visible_name(name, remote)) != name:
             remote[visible] = remote.pop(name)
-            click.echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
+            echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
     changed = sorted(name for name in {*local, *remote} if local.get(name) != remote.get(name))
     check_targets(directory, remote, changed)
     losses = [

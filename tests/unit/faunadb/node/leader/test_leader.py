@@ -83,6 +83,9 @@ class FakeTip:
     ) -> None:
         self.workers.append(done)
 
+    def is_in_window(self, evaluated: Evaluated) -> bool:
+        return True
+
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
         return self.valid
 
