@@ -12,6 +12,7 @@ import msgspec
 from fauna_operator.controllers.cluster.forecast.run import predict
 from fauna_operator.controllers.cluster.forecast.summary import Finding, Forecast
 from fauna_operator.controllers.cluster.forecast.world import PVC, Snapshot
+from fauna_operator.controllers.cluster.observe.images import is_image_check
 from fauna_operator.controllers.cluster.observe.parse import server_secret_error
 from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.controllers.cluster.status.releases import recorded_policy
@@ -119,10 +120,12 @@ class Preview:
             refusal = self._try_to_create(restart.successor)
             if refusal and not is_resolved_by_deleting(existing[restart.name], refusal):
                 yield Finding(Reason.CREATE_REFUSED, refusal)
-        for kind in ("Pod", PVC):
-            new = (m for m in _created(actions, kind) if m["metadata"]["name"] not in existing)
+        for kind, is_check in (("Pod", True), ("Pod", False), (PVC, False)):
+            alike = (m for m in _created(actions, kind) if is_image_check(m) == is_check)
+            new = (m for m in alike if m["metadata"]["name"] not in existing)
             if (manifest := next(new, None)) and (refusal := self._try_to_create(manifest)):
-                yield Finding(Reason.CREATE_REFUSED, refusal)
+                reason = Reason.IMAGE_CHECK_BLOCKED if is_check else Reason.CREATE_REFUSED
+                yield Finding(reason, refusal)
         resize = next((a for a in actions if isinstance(a, ResizePvc) and a.name in existing), None)
         if resize is not None:
             patch = json.dumps({"spec": {"resources": {"requests": {"storage": resize.size}}}})

@@ -17,10 +17,12 @@ import msgspec
 
 from fauna_operator.model import names
 from fauna_operator.model.api.backup import BackupStatus
-from fauna_operator.model.api.common import stored_status
+from fauna_operator.model.api.cluster.status import cluster_status
+from fauna_operator.model.api.common import as_json, stored_status
 from fauna_operator.model.api.sources import COPY_SUBPATH
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.desired import Desired
+from fauna_operator.model.images import ImageRecord
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.references import STORE_KIND, Referents, referenced_name
 from fauna_plugin.arguments import names_of
@@ -103,13 +105,18 @@ class StoreOptions:
     def _has_url(self) -> bool:
         return not re.fullmatch("[-a-z0-9.]*", self.store)
 
-    def spec(self, kubectl: Kubectl, name: str) -> Manifest:
-        """Return the spec in `filename`, or else that of the FaunaCluster `name`, or else {}."""
+    def spec(self, kubectl: Kubectl, name: str, *, for_job: bool = False) -> Manifest:
+        """Return the spec in `filename`, or else that of the FaunaCluster `name`, or else {}.
+
+        With `for_job`, a FaunaCluster supplies the images of its Jobs, which are proven.
+        """
         spec: Manifest = {}
         if self.filename:
             spec = _spec_in_file(kubectl, self.filename, name)
         elif clusters := _clusters(kubectl, name):
             spec = copied_spec(clusters[0])
+            proven = ImageRecord.from_status(cluster_status(clusters[0])).proven
+            spec |= as_json(proven) if for_job and proven is not None else {}
         if self.image:
             kept = {key: value for key, value in spec.get("image", {}).items() if key != "digest"}
             spec["image"] = kept | parse_image(self.image)
@@ -120,7 +127,7 @@ class StoreOptions:
 
         Without a name, the namespace must use only one store. Raises `Refused` if none is known.
         """
-        spec = self.spec(kubectl, name)
+        spec = self.spec(kubectl, name, for_job=True)
         if self._has_url:
             return {**spec, "backup": {"storage": self._given_storage()}}
         stores = live_stores(kubectl) | self._declared_stores(kubectl)

@@ -23,12 +23,13 @@ def topology(installed: Database) -> Topology:
     return found
 
 
-def test_bad_image_is_rolled_back_after_one_member(topology: Topology) -> None:
+def test_bad_template_is_rolled_back_after_one_member(topology: Topology) -> None:
     """The rollout resumes once the spec is corrected."""
     before = pod_uids(topology)
     topology.edit(updateStrategy={**FAST_UPDATES, "memberReadyTimeout": "15s"})
-    with under_light_load(topology.database, "bad-image") as workload:
-        topology.edit(image={"tag": "there-is-no-such-tag", "pullPolicy": "Never"})
+    with under_light_load(topology.database, "bad-template") as workload:
+        missing = {"name": "faunadb", "envFrom": [{"secretRef": {"name": "there-is-none"}}]}
+        topology.edit(podTemplates={"member": {"spec": {"containers": [missing]}}})
 
         def stuck() -> bool:
             status = topology.status()
@@ -42,9 +43,8 @@ def test_bad_image_is_rolled_back_after_one_member(topology: Topology) -> None:
         assert 2 == len(before.items() & after.items())
         assert "RolloutPaused" in topology.events()
 
-        _, _, tag = topology.database.cluster.images["faunadb"].rpartition(":")
         topology.edit(
-            image={"tag": tag, "pullPolicy": "IfNotPresent"},
+            podTemplates=None,
             resources={"requests": {"cpu": "80m", "memory": "256Mi"}},
             updateStrategy=FAST_UPDATES,
         )

@@ -27,18 +27,22 @@ from devcluster.paths import REPOSITORY
 from devcluster.providers.local.cluster import each_of
 from devcluster.providers.local.node import Node
 from fauna_client import QueryError, fql
+from fauna_operator.model.api.cluster.versions import released_level
 from fauna_operator.model.api.units import iso
+from fauna_operator.model.objects import termination
 from faunadb.backup.manifest import MANIFEST
 from kind_test_helpers.faults import Faults
+from released_versions import released_versions
 from support.e2e import sites as guide
-from support.e2e.backups import TIMEOUT_S, BackupEnv, take_retained_backup
+from support.e2e.backups import STORE_REF, TIMEOUT_S, BackupEnv, backup_env, take_retained_backup
 from support.e2e.documents import assert_documents_intact
 from support.e2e.releases import Release
 from support.e2e.restores import Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_status, two_sites
+from support.e2e.terminal import Terminal
 from support.e2e.topology import FAST_UPDATES, Topology, follower, pod_uids, under_load
-from support.upgrade import WORKING_TREE, Tree, previous_version
+from support.upgrade import WORKING_TREE, Tree, previous_version, released_version
 from support.upgrade.application import Application
 from support.yaml_text import load_yaml
 
@@ -268,6 +272,66 @@ def test_upgrade_under_load_with_standby_rollback_and_restore(
         assert_documents_intact(west, MEGABYTES)
 
 
+@pytest.mark.alone
+def test_downgrade_is_refused_and_the_guide_goes_back_with_a_backup(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    *_, version = (
+        each.version
+        for each in released_versions()
+        if 0 < released_level(f"faunadb:{each.version}") < WORKING_TREE.feature_level
+    )
+    old = load_version(kubernetes, released_version(version, tmp_path / "source"))
+    new = Version(WORKING_TREE, kubernetes)
+    old_tag, new_tag = (each.member_image.rpartition(":")[2] for each in (old, new))
+    image = {"repository": old.member_image.rpartition(":")[0], "tag": old_tag}
+    spec: Json = {"replicas": 1, "image": image, "updateStrategy": FAST_UPDATES}
+    with backup_env(kubernetes, namespace, tmp_path / "s3", **spec) as env:
+        site, topology = env.database, Topology(env.database)
+        terminal = Terminal(site, tmp_path)
+        topology.await_template()
+        with connect(site) as client:
+            client.query('Collection.create({name: "Mark"})')
+            client.query('Mark.create({id: "1"})')
+        env.backup("before-upgrade")
+        assert "Completed" == env.await_phase("before-upgrade", "Completed", "Failed")["phase"]
+        topology.edit(image={"tag": new_tag})
+        await_images(site, new)
+        topology.await_stable(1)
+        with connect(site) as client:
+            client.query('Mark.create({id: "2"})')
+        upgraded = containers(site)
+
+        manifest = deploy.manifest(kubernetes, backup=STORE_REF, **spec)
+        (tmp_path / "old.json").write_text(json.dumps(manifest))
+        code, output = terminal.run(f"kubectl fauna -n shop plan -f {tmp_path}/old.json")
+        assert (3, True) == (code, "ImageTooOld" in output)
+        [commands] = re.findall(r"```sh\n(kubectl -n shop patch .*?)```", PAGE, re.DOTALL)
+        change, restore = re.sub(r"\d+\.\d+\.\d+", old_tag, commands).splitlines()
+        assert 0 == terminal.run(change)[0]
+        env.await_condition("Ready", "ImageTooOld")
+        wait = "kubectl -n shop wait pod/orders-image-check-member --timeout=120s"
+        assert 0 == terminal.run(f"{wait} --for=jsonpath={{.status.phase}}=Succeeded")[0]
+        check = kubernetes.get("pod", "orders-image-check-member", namespace)
+        assert {"feature_level": old.tree.feature_level} == json.loads(
+            termination(check)["message"]
+        )
+        assert upgraded == containers(site)
+
+        assert 0 == terminal.run(restore)[0]
+
+        topology.await_stable(1)
+        await_images(site, old)
+        await_marks(site, ["1"])
+        [safety] = [
+            each["status"]
+            for each in kubernetes.api.items(env.path("faunabackups"))
+            if each["metadata"]["name"].endswith("-safety")
+        ]
+        assert ("Completed", new.member_image) == (safety["phase"], safety["internal"]["image"])
+        take_retained_backup(env, "after")
+
+
 def set_member_image(cluster: Cluster, namespace: str, image: str) -> None:
     """Restart the operator with another default image. The last of a repeated option counts."""
     path, where = "/spec/template/spec/containers/0/args/-", ("-n", namespace)
@@ -278,7 +342,7 @@ def set_member_image(cluster: Cluster, namespace: str, image: str) -> None:
     cluster.kubectl("rollout", "status", *where, operator, "--timeout=120s", seconds_max=130)
 
 
-def test_failed_operator_upgrade_halts_the_other_cluster(
+def test_operator_upgrade_with_a_missing_image_touches_no_cluster(
     kubernetes: Cluster, namespace: str
 ) -> None:
     deploy.install_operator(kubernetes, namespace, replicas=1)
@@ -289,14 +353,14 @@ def test_failed_operator_upgrade_halts_the_other_cluster(
         del resource["spec"]["image"]
         each.database.create(resource)
         each.await_template()
-        each.edit(updateStrategy={"memberReadyTimeout": "1m"})
     before = [pod_uids(each) for each in fleet]
 
     set_member_image(kubernetes, namespace, "faunadb:missing")
-    fleet[0].await_true("a halt", lambda: any("UpgradeHalted" in str(t.status()) for t in fleet))
+    fleet[0].await_true(
+        "the checks", lambda: all("ImageUnusable" in str(t.status()) for t in fleet)
+    )
 
-    [waiting] = [each for each in fleet if "upgrade" not in each.status()]
-    assert pod_uids(waiting) in before
-    assert "True" == deploy.condition(waiting.status(), "Ready")
+    assert before == [pod_uids(each) for each in fleet]
+    assert ["True", "True"] == [deploy.condition(each.status(), "Ready") for each in fleet]
     [command] = re.findall(r"^kubectl (get faunaclusters -A .*)", PAGE, re.MULTILINE)
-    assert {"Failed", "UpgradeHalted"} <= set(kubernetes.kubectl(*shlex.split(command)).split())
+    assert "ImageUnusable" in kubernetes.kubectl(*shlex.split(command)).split()

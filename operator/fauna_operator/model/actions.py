@@ -22,6 +22,7 @@ from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.role_change import RoleChangeStatus
 from fauna_operator.model.enums import AnyReason, EventReason, OperationType, Reason
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.images import ImageRecord
 from fauna_operator.model.names import TEMPLATE_HASH
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import ConfigurationId
@@ -385,6 +386,7 @@ class Staging(msgspec.Struct, frozen=True):
 
 
 LEADER_ZONE_RULE = "prefer_leader_zone"  # the rule whose transfers the status records
+IMAGE_RULE = "check_images"  # the rule whose pods are no members
 MOVE = "Scheduling"  # the `pendingReplacement` of a member in `Plan.moves`
 
 
@@ -399,6 +401,7 @@ class Plan(msgspec.Struct, frozen=True):
     waiting: bool = False  # blocked by something that may end at any moment, so poll for it
     uses_node_list: bool = False  # the actions require a fresh `Inventory.node_list`
     staging: Staging = Staging()
+    images: ImageRecord = ImageRecord()
     moves: tuple[int, ...] = ()  # the members that an update replaces, because of their nodes
     drain_obstacle: str = ""  # why `spec.selfHealing.replaceOnDrain` cannot replace a member now
     # The refused work that is still needed. Each entry is a sequence that is retried in order.

@@ -9,7 +9,7 @@ from typing import Any
 
 TEXT_BYTES_MAX = 1_000  # the API server rejects an Event whose note exceeds 1 KiB
 LIST_ITEMS_MAX = 256
-VERBATIM_FIELDS = ("podTemplate",)  # a copy of a spec, from which Jobs are rendered
+VERBATIM_FIELDS = ("podTemplate", "proven")  # copies of a spec, from which Jobs are rendered
 # Kubernetes does not limit the free-form parts of a spec, and every reconcile copies them.
 SPEC_VALUES_MAX = 10_000
 SPEC_DEPTH_MAX = 32

@@ -55,6 +55,7 @@ RESIZE_ERROR = f"{GROUP}/resize-error"
 RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
+IMAGE = f"{GROUP}/image"  # on the pod of an image check: the members' image that it checks
 REQUESTED_ATTRIBUTES = f"{GROUP}/requested-attributes-class"
 REQUESTED_CLASS = f"{GROUP}/requested-storage-class"
 REQUESTED_SIZE = f"{GROUP}/requested-size"

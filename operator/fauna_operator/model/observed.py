@@ -25,6 +25,7 @@ from fauna_operator.model.certificates import (
 )
 from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.images import ImageCheck
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.nodes import Node, NodeList
 from fauna_operator.model.objects import Object
@@ -56,6 +57,7 @@ class Pod(msgspec.Struct, frozen=True):
     role: str = ""  # value of the role label
     serving: str = "true"  # value of the label that the client Services select; "" if it has none
     template_hash: str = ""
+    image: str = ""
     unschedulable: str = ""  # the scheduler's message; "" unless the pod is unschedulable
     waiting: str = ""  # the container's waiting reason, such as CrashLoopBackOff
     exit_code: int | None = None  # of the last termination; None if there was none
@@ -350,6 +352,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     writes: str | None = None  # as in `Disk`, for the whole cluster; None except on the leader
     disk: Disk = Disk()
     version: str = ""
+    feature_level: int = 0  # the highest that this member supports; 0 if unknown
     cluster_feature_level: int = 1  # the feature level that all members support
     certificates: LoadedCertificates | None = None
     configuration: Configuration | None = None
@@ -414,9 +417,7 @@ class TemplateHistory(msgspec.Struct, frozen=True):
     good: str = ""  # hash of the last template with which all members were Ready
     spec: Spec | None = None  # the spec that rendered the good template
     failed: str = ""  # hash of a template with which a member did not become Ready
-    # The cluster's feature level when `good` was recorded. A rollback is impossible once the level
-    # has risen above it.
-    feature_level: int = 1
+    feature_level: int = 1  # of the cluster when `good` was recorded
     default_image: str = DEFAULT_IMAGE  # the operator's default image when `good` was recorded
     # The `Desired.owner_spec` that rendered `failed`. It is None if an upgrade has failed.
     failed_spec: Spec | None = None
@@ -467,6 +468,8 @@ class Inventory(msgspec.Struct, frozen=True):
     nodes: tuple[Node, ...] | None = None
     node_list: NodeList | None = None  # shared by all clusters; None if RBAC denies access
     templates: TemplateHistory = TemplateHistory()
+    image_checks: tuple[ImageCheck, ...] = ()
+    log_reader_images: Mapping[str, str] = {}  # of the archiver and the replayer, by pod name
 
     @property
     def knows_nodes(self) -> bool:

@@ -57,6 +57,12 @@ PERSISTENT_REASONS: frozenset[AnyReason] = frozenset(
         PodReason.RUN_CONTAINER_ERROR,
     }
 )
+# A Job with one of these has no pod that could start, so it keeps no other Job waiting.
+NOT_STARTED_REASONS: frozenset[AnyReason] = PERSISTENT_REASONS - {PodReason.CRASH_LOOP_BACK_OFF} | {
+    PodReason.FAILED_BINDING,
+    PodReason.FAILED_MOUNT,
+    Reason.UNSCHEDULABLE,
+}
 ERROR_REASONS: dict[type[OperatorError], Reason] = {
     ChangeRefused: Reason.CHANGE_REFUSED,
     CreateRefused: Reason.CREATE_REFUSED,

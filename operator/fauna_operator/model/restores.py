@@ -208,6 +208,7 @@ class RestoreChanges(TypedDict, total=False):
     consent: Consent | None
     start_by: str
     source: ExternalBackup | None
+    image: str
     scratch_bytes: int
     target_index: int
     warnings: tuple[str, ...]

@@ -5,8 +5,7 @@ is owned by its FaunaBackup and is deleted with it.
 """
 
 import json
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
 from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.api.backup import Record, RecordedRetention
@@ -20,6 +19,7 @@ from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.references import Referents
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
+from fauna_operator.render.images import with_proven_images
 from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.scratch import (
     MOUNT,
@@ -55,10 +55,8 @@ def parse_cluster(
         return None
     if has_foreign_status(cluster):  # the cluster controller is about to clear it
         cluster = {**cluster, "status": {}}
-    desired, status = (
-        Desired.from_resource(cluster, default_image, referents),
-        cluster_status(cluster),
-    )
+    status = cluster_status(cluster)
+    desired = with_proven_images(Desired.from_resource(cluster, default_image, referents), status)
     image = desired.spec.image
     volumes = desired.spec.storage
     members = status.get("members") or ()
@@ -111,7 +109,6 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         backup,
         _metadata(backup, backup.backup_job_name, "backup"),
         pod,
-        cluster,
         may_overlap=True,
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
@@ -178,13 +175,6 @@ def _checks_archive(backup: Backup, cluster: SourceCluster) -> bool:
     return is_wanted and _recorded_storage(backup.record).location == own.location
 
 
-def _template(backup: Backup, cluster: SourceCluster | None) -> Mapping[str, Any]:
-    """Return the cluster's backup template, or the recorded one if that is gone or invalid."""
-    if cluster is None or cluster.template_error or cluster.cluster_id != backup.record.cluster_id:
-        return backup.record.pod_template
-    return cluster.pod_template
-
-
 def _anti_affinity(cluster: str) -> Manifest:
     """Keep the CPU load of a backup away from the members' nodes, above all the leader's."""
     terms = [
@@ -200,26 +190,22 @@ def _anti_affinity(cluster: str) -> Manifest:
     return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-def delete_job(
-    backup: Backup, cluster: SourceCluster | None = None, *, only_incomplete: bool = False
-) -> Manifest:
+def delete_job(backup: Backup, *, only_incomplete: bool = False) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
     flags = ["--only-incomplete"] if only_incomplete else []
     flags += ["--ignore-keep"] if backup.record.keep_marker else []  # `spec.keep` was unset since
     metadata = _metadata(backup, backup.delete_job_name, "delete")
-    return _folder_job(backup, cluster, metadata, "delete", flags)
+    return _folder_job(backup, metadata, "delete", flags)
 
 
-def keep_job(backup: Backup, cluster: SourceCluster | None) -> Manifest:
+def keep_job(backup: Backup) -> Manifest:
     """Return the Job that records `spec.keep` in the store."""
     flags = [] if backup.spec.keep else ["--release"]
     metadata = _metadata(backup, backup.keep_job_name, "keep")
-    return _folder_job(backup, cluster, metadata, "keep", flags)
+    return _folder_job(backup, metadata, "keep", flags)
 
 
-def _folder_job(
-    backup: Backup, cluster: SourceCluster | None, metadata: Manifest, verb: str, flags: list[str]
-) -> Manifest:
+def _folder_job(backup: Backup, metadata: Manifest, verb: str, flags: list[str]) -> Manifest:
     """Return a Job that changes a backup's folder. Only a marker needs keys, to be authentic."""
     storage = _recorded_storage(backup.record)
     pod = _store_pod(
@@ -236,7 +222,6 @@ def _folder_job(
         backup,
         metadata,
         pod,
-        cluster,
         may_overlap=may_overlap,
         backoff_limit=BACKOFF_LIMIT,
         deadline_s=deadline_s,
@@ -393,7 +378,6 @@ def _backup_id_args(backup: Backup) -> list[str]:
 
 
 def _recorded_settings(record: Record) -> PodSettings:
-    """Use the recorded image, because the cluster may have changed or been deleted since."""
     return PodSettings(record.image, record.image_pull_policy, record.image_pull_secrets)
 
 
@@ -420,7 +404,6 @@ def _job(
     backup: Backup,
     metadata: Manifest,
     pod: Manifest,
-    cluster: SourceCluster | None,
     *,
     may_overlap: bool,
     backoff_limit: int,
@@ -431,7 +414,7 @@ def _job(
     return job(
         metadata,
         pod,
-        _template(backup, cluster),
+        backup.record.pod_template,
         may_overlap=may_overlap,
         backoff_limit=backoff_limit,
         deadline_s=max(1, int(deadline_s)),

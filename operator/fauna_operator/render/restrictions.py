@@ -30,7 +30,7 @@ class Restrictions(msgspec.Struct, frozen=True):
         """Check `image`, unless it is "", and every image that a complete or partial pod names."""
         if not self.images:
             return ""
-        for each in filter(None, (image, *_images(pod_spec))):
+        for each in filter(None, (image, *pod_images(pod_spec))):
             if not any(_matches_image(pattern, each) for pattern in self.images):
                 return _refusal(f"image {each}", "allowedImages", self.images)
         return ""
@@ -81,7 +81,7 @@ def _refusal(subject: str, setting: str, patterns: tuple[str, ...]) -> str:
     )
 
 
-def _images(pod_spec: Mapping[str, Any]) -> Iterator[str]:
+def pod_images(pod_spec: Mapping[str, Any]) -> Iterator[str]:
     """Yield the images of all containers and image volumes. Templates may hold any JSON."""
     for field in ("containers", "initContainers", "ephemeralContainers", "volumes"):
         items = pod_spec.get(field)

@@ -39,8 +39,9 @@ def commands() -> None:
 def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Restart the members of cluster NAME one at a time. Sets spec.restartRequestedAt.
 
-    This also retries a rolling update that was rolled back. A cluster with one member is
-    unavailable while it restarts.
+    This also retries a rolling update that was rolled back, or an image check that has failed. If
+    the status reports that the check cannot run, the update goes on without it. A cluster with one
+    member is unavailable while it restarts.
     """
     get_awake(kubectl, name)
     request = _now()

@@ -11,6 +11,7 @@ import click
 import msgspec
 
 from fauna_operator.model import names
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object
 from fauna_operator.model.references import STORE_KIND
 from fauna_plugin import output
@@ -80,6 +81,8 @@ def _applied(kubectl: Kubectl, file: str, *, server_side: bool) -> list[Object]:
 def _lines(forecast: Forecast) -> Iterator[str]:
     is_idle = not (forecast.members or forecast.volumes)
     verdict = "changes no member and no volume" if is_idle else "would complete"
+    if any(each.reason == Reason.IMAGE_UNPROVEN for each in forecast.notes):
+        verdict += ", if its unproven image works"
     verdict = "would NOT complete" if forecast.problems else verdict
     yield f"{forecast.namespace}/{forecast.name}: the change {verdict}"
     members = [(m.action, m.name, m.successor and f"to {m.successor}") for m in forecast.members]

@@ -134,7 +134,7 @@ def _locate_backup(kubectl: Kubectl, backup: str, given: StoreOptions) -> tuple[
     record = stored_status(resource, BackupStatus)
     if record.storage is None or record.is_rejected_claim:
         raise Refused(f"FaunaBackup {backup} has no data; remove it with kubectl delete")
-    fields = given.spec(kubectl, backup_spec(resource).cluster_ref.name)
+    fields = given.spec(kubectl, backup_spec(resource).cluster_ref.name, for_job=True)
     recorded = {"podTemplates": {"backup": record.pod_template}} if record.pod_template else {}
     fields = {**recorded, **fields, "backup": {"storage": record.storage.as_dict}}
     return _usable_spec(kubectl, fields), record.cluster_id, record.backup_id

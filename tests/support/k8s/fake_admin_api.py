@@ -24,7 +24,7 @@ from aiohttp import web
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import names
+from fauna_operator.model import images, names
 from fauna_operator.model.objects import Manifest, Object
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.copies import deep_copy
@@ -66,6 +66,10 @@ class FakeAdminApi:
             ):
                 metadata = item["metadata"]
                 found.setdefault(metadata["namespace"], {})[kind, metadata["name"]] = dict(item)
+        for pod in await self.kube.find("Pod", "", {names.COMPONENT: images.COMPONENT}):
+            env = self.environments[pod["metadata"]["namespace"]]
+            if "containerStatuses" not in pod["status"]:
+                await self._patch_status({**pod, "status": env.check_status(pod)})
         for namespace, objects in found.items():
             env = self.environments.setdefault(namespace, ClusterEnvironment())
             old_status = {key: item.get("status") for key, item in objects.items()}

@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.clients.admin_api import Address
+from fauna_operator.controllers.cluster.observe.images import is_image_check
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import (
@@ -26,7 +27,7 @@ from fauna_operator.model import (
     Progress,
     names,
 )
-from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 from fauna_operator.model.observed import CopyProgress, Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
@@ -34,6 +35,7 @@ from support.k8s.api_faults import FaultyApiServer, InvariantViolation
 from support.k8s.copies import deep_copy
 
 NAMESPACE, NAME = "default", "orders"
+CHECK = "ImageCheck"  # the kind under which the pod of an image check is stored
 MISSING_CLASS = "missing"  # a StorageClass whose PVCs never get a volume
 
 
@@ -59,6 +61,8 @@ class ClusterEnvironment(FaultyApiServer):
     read_replicas_max: int = 0  # learners allowed in addition to one that awaits promotion
     shuffle: random.Random | None = None  # if set, randomizes the order of listings and members
     bad_tag: str = "broken"  # an image tag that cannot be pulled
+    crashing_tag: str = "crashing"  # an image tag that passes its check, but fails as a member
+    check_refusal: str = ""  # the message with which the pod of an image check is rejected
     idle_entries: int = 0  # entries that an idle leader appended by itself
     ts_ceiling: int = 0  # in µs; advances when clients write
     refuse_resize: bool = False  # whether the storage class refuses to grow a volume
@@ -73,6 +77,8 @@ class ClusterEnvironment(FaultyApiServer):
 
     async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         found = await super().find(kind, namespace, labels)
+        if kind == "Pod":
+            found += await super().find(CHECK, namespace, labels)
         if self.shuffle is not None:
             self.shuffle.shuffle(found)
         return found
@@ -82,7 +88,9 @@ class ClusterEnvironment(FaultyApiServer):
         if key[0] == "Event":  # Events are best effort and do not count as writes
             self.events.append((manifest["reason"], manifest["note"]))
             return manifest
-        self._begin_write(f"create {key}")
+        self._begin_write(f"create {(CHECK, key[1]) if is_image_check(manifest) else key}")
+        if is_image_check(manifest):
+            return self._create_check(manifest)
         if key in self.objects:
             raise Stale(f"{key} exists")
         if key[0] == "PersistentVolumeClaim":
@@ -130,6 +138,7 @@ class ClusterEnvironment(FaultyApiServer):
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
+        kind = CHECK if (CHECK, name) in self.objects else kind
         self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
         if live is None:
@@ -248,8 +257,10 @@ class ClusterEnvironment(FaultyApiServer):
                     continue
                 member_id = int(item["metadata"]["labels"][names.MEMBER_ID])
                 pvc = self.objects.get(("PersistentVolumeClaim", f"data-{name}"))
-                if item["spec"]["containers"][0]["image"].endswith(f":{self.bad_tag}"):
-                    waiting = {"waiting": {"reason": "ImagePullBackOff"}}
+                is_pulled = self.can_pull(container := item["spec"]["containers"][0])
+                if not is_pulled or container["image"].endswith(f":{self.crashing_tag}"):
+                    reason = "CrashLoopBackOff" if is_pulled else "ImagePullBackOff"
+                    waiting = {"waiting": {"reason": reason}}
                     item["status"] = {
                         "phase": "Pending",
                         "containerStatuses": [{"name": "faunadb", "state": waiting}],
@@ -285,6 +296,35 @@ class ClusterEnvironment(FaultyApiServer):
         return [name for kind, name in sorted(self.objects) if kind == "Pod"]
 
     # -- Internals -----------------------------------------------------------------------------
+
+    def _create_check(self, manifest: Manifest) -> Manifest:
+        """Store the pod of an image check with its outcome, and apart from the members' pods."""
+        if (CHECK, manifest["metadata"]["name"]) in self.objects:
+            raise Stale("the pod exists")
+        if self.check_refusal:
+            raise Refused(self.check_refusal, code="403")
+        stored = self.put(manifest | {"kind": CHECK, "status": self.check_status(manifest)})
+        self._check_and_propose()
+        return stored
+
+    def check_status(self, pod: Object) -> Manifest:
+        """Return the status that the pod of an image check reaches."""
+        level = self.supported_level(pod)
+        started = {"terminated": {"exitCode": 0, "message": f'{{"feature_level": {level}}}'}}
+        missing = {"waiting": {"reason": "ImagePullBackOff"}}
+        containers = [
+            {"name": each["name"], "state": started if self.can_pull(each) else missing}
+            for each in pod["spec"]["containers"]
+        ]
+        return {"containerStatuses": containers}
+
+    def can_pull(self, container: Manifest) -> bool:
+        return not container["image"].endswith(f":{self.bad_tag}")
+
+    def supported_level(self, pod: Object) -> int:
+        """Return the feature level of a pod's image. It is N for the tag "levelN", and else 1."""
+        _, _, level = pod["spec"]["containers"][0]["image"].partition(":level")
+        return int(level or 1)
 
     def _catch_up(self) -> None:
         """Replicate the log to running learners, which makes their nonces known to the leader."""

@@ -35,7 +35,7 @@ from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, RestoreRequest
 from support.job_results import example
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.copies import deep_copy
-from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
+from support.k8s.fake_cluster import CHECK, NAME, NAMESPACE, ClusterEnvironment, resource
 from support.k8s.stores import store_ref
 
 PVC, POD, RESTORE = "PersistentVolumeClaim", "Pod", "FaunaRestore"
@@ -155,6 +155,7 @@ class RestoreEnvironment(ClusterEnvironment):
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
+        kind = CHECK if (CHECK, name) in self.objects else kind
         self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
         if live is None:

@@ -80,7 +80,7 @@ def workloads(**spec: Any) -> dict[str, Object]:
     backup = msgspec.structs.replace(backup, record=step.actions[0].record)
     return {
         "backup": backup_job(backup, source, 60),
-        "delete": delete_job(backup, None),
+        "delete": delete_job(backup),
         "restore": restore_job(desired, RESTORE),
         "validate": trial_job(desired, RESTORE),
         "load": load_job(
@@ -102,8 +102,8 @@ def every_workload() -> dict[str, Object]:
     kept = msgspec.structs.replace(backup, spec=msgspec.structs.replace(backup.spec, keep=True))
     standby = cluster(standby={"source": {"storeRef": store_ref({"s3": {"bucket": "east"}})}})
     return workloads() | {
-        "keep": keep_job(kept, source),
-        "release": keep_job(backup, source),
+        "keep": keep_job(kept),
+        "release": keep_job(backup),
         "expire": expiry_job(desired, source, ()),
         "move": move_job(desired, IDENTITY, source.storage),
         "check": backup_check_job(desired, 60, role_only=False),

@@ -11,7 +11,9 @@ from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.enums import BackupPhase, PodReason
+from fauna_operator.model.objects import Manifest
 from fauna_operator.render.backups import EXPIRY_INTERVAL_S, expiry_job, expiry_job_name
+from fauna_operator.render.customize import supersedes
 from fauna_operator.runtime.writer import ResourceWriter
 
 CHECK_INTERVAL_S = 600.0  # An unfinished Job is checked in every reconcile, as it may be stranded.
@@ -49,9 +51,9 @@ class BackupExpiry:
         desired = observed.desired
         job = await read_job(self._kube, desired.namespace, expiry_job_name(desired), desired.name)
         if job is None:
-            spared = {backup.stored_id for backup in observed.backups}
-            spared |= await backups_being_restored(self._kube, desired.namespace)
-            await writer.create(expiry_job(desired, observed.source, spared))
+            await writer.create(await self._manifest(observed))
+        elif job.blocked_hash and supersedes(await self._manifest(observed), job.blocked_hash):
+            await writer.delete("Job", job)
         elif job.state == "Failed":
             self._error = f"Job {job.name}: {job.message or job.reason}"
         elif job.state == "Complete":
@@ -59,6 +61,11 @@ class BackupExpiry:
         elif job.cause == PodReason.NODE_UNREACHABLE:
             self._error = str(job.problem)
         return job is not None and job.state != "Running"
+
+    async def _manifest(self, observed: Observation) -> Manifest:
+        spared = {backup.stored_id for backup in observed.backups}
+        spared |= await backups_being_restored(self._kube, observed.desired.namespace)
+        return expiry_job(observed.desired, observed.source, spared)
 
 
 def _may_run(observed: Observation) -> bool:

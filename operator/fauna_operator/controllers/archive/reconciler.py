@@ -33,6 +33,7 @@ from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.problems import Problem, Refusals
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
+from fauna_operator.render.images import with_proven_images
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.client_certificates import issue_certificate
 from fauna_operator.runtime.metrics import Metrics
@@ -111,6 +112,7 @@ class ArchiveReconciler(Reconciler):
             return None
         referents = await read_referents(self._kube, resource)
         desired = Desired.from_resource(resource, self._policy.member_image, referents)
+        desired = with_proven_images(desired, cluster_status(resource))
         source = parse_cluster(resource, self._policy.member_image, referents)
         if source is None:  # it is being deleted
             return IDLE_S

@@ -31,10 +31,10 @@ from fauna_operator.model.api.schedule import ScheduleSpec
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.backups import KIND, PENDING, Backup, SourceCluster
-from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.enums import BackupPhase
+from fauna_operator.model.conditions import find_condition, ready_condition
+from fauna_operator.model.enums import BackupPhase, Reason
 from fauna_operator.model.objects import Object, termination
-from fauna_operator.model.problems import may_be_running
+from fauna_operator.model.problems import NOT_STARTED_REASONS, may_be_running
 from fauna_operator.model.restores import BackupInUse, backup_in_use
 from fauna_operator.model.results.failure import Failure
 from fauna_operator.policy import OperatorPolicy
@@ -58,7 +58,6 @@ async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPoli
             backup_job = group.create_task(kube.get("Job", namespace, backup.backup_job_name))
             terminating = group.create_task(is_terminating(kube, namespace))
             pods = group.create_task(kube.find("Pod", namespace, {names.BACKUP: backup.name}))
-            running_backups = group.create_task(_other_running_backups(kube, backup))
             deletion = group.create_task(_read_delete_job(kube, backup))
             keeping = group.create_task(_read_keep_job(kube, backup))
             retention = group.create_task(_read_retention(kube, backup, resource))
@@ -67,6 +66,8 @@ async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPoli
         source = parse_cluster(cluster_resource.result(), policy.member_image, referents)
         reference = backup.spec.store_ref
         store = await read_store(kube, namespace, reference.name) if reference else None
+        is_queued = not (backup.record.started_at and backup_job.result())
+        running_backups = await _other_running_backups(kube, backup) if is_queued else ()
         missing = await _missing_dependency(kube, backup, source, store)
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
@@ -81,7 +82,7 @@ async def observe(kube: KubernetesReader, resource: Object, policy: OperatorPoli
             backup, backup_job.result(), deletion.result(), keeping.result()
         ),
         active_pods=tuple(filter(_may_still_write, pods.result())),
-        running_backups=running_backups.result(),
+        running_backups=running_backups,
         restores=restores.result(),
         missing=missing,
         namespace_terminating=terminating.result(),
@@ -154,17 +155,19 @@ async def _missing_dependency(
 
 
 async def _other_running_backups(kube: KubernetesReader, backup: Backup) -> tuple[str, ...]:
-    """Return the cluster's other running backups. They matter only before this one starts.
+    """Return the cluster's other running backups, except those whose Job cannot start or waits.
 
     Verifications of inherited backups have a queue of their own, so that they delay no new backup.
     """
-    if backup.record.started_at:
+    if backup.record.completed_at or backup.record.inherited:
         return ()
     running_backups = []
     for item in await kube.find(KIND, backup.namespace):
         status = stored_status(item, BackupStatus)
         same_cluster = item["spec"]["clusterRef"]["name"] == backup.spec.cluster_ref.name
-        is_running = status.started_at and not status.completed_at
+        reason = ready_condition(item.get("status") or {}).get("reason")
+        is_idle = reason in NOT_STARTED_REASONS or reason == Reason.WAITING
+        is_running = status.started_at and not status.completed_at and not is_idle
         same_queue = status.inherited == backup.inherited
         if same_cluster and same_queue and is_running and item["metadata"]["uid"] != backup.uid:
             running_backups.append(item["metadata"]["name"])

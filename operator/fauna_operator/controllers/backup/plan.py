@@ -125,13 +125,23 @@ class View:
         return self.backup.record.phase == BackupPhase.COMPLETED and bool(self.reason_to_retain)
 
     @property
-    def with_allowed_image(self) -> Backup:
-        """The backup, with the cluster's pod settings if its recorded image is now forbidden."""
+    def with_current_pods(self) -> Backup:
+        """The backup with the pod settings of its next Job.
+
+        They are the cluster's. The recorded ones serve a finished backup that has outlived it.
+        """
         backup = self.backup
+        record = backup.record
         cluster = self.observed.cluster
-        if cluster is None or not self.policy.restrictions.image_error(backup.record.image, {}):
+        if cluster is None:
             return backup
-        return msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
+        has_outlived = record.completed_at and cluster.cluster_id != record.cluster_id
+        if has_outlived and not self.policy.restrictions.image_error(record.image, {}):
+            return backup
+        current = with_pod_settings(record, cluster)
+        if cluster.template_error:
+            current = msgspec.structs.replace(current, pod_template=record.pod_template)
+        return msgspec.structs.replace(backup, record=current)
 
     @property
     def remaining_s(self) -> float:
@@ -201,19 +211,15 @@ def store_keep(view: View) -> RuleResult:
     advice = "" if backup.deleted is None else KEEP_ADVICE
     if job is None:
         return _start_keep_job(view, advice)
-    if job.state == "Running" or job.deleting:
+    is_corrected = supersedes(keep_job(view.with_current_pods), job.blocked_hash or job.failed_hash)
+    if job.deleting or (job.state == "Running" and not is_corrected):
         return _wait_for_job(job, Reason.WAITING, f"recording spec.keep in the store{advice}")
-    if job.has_failed_permanently and not _is_corrected(view, job):
+    if job.has_failed_permanently and not is_corrected:
         why = f"Job {job.name} failed: {job.message}; correct the cause and delete the Job"
         return _wait(Reason.WAITING, why + advice)
     is_done = job.state == "Complete" and job.result(KeepResult).kept == backup.spec.keep
     done = (_with_marker(backup, STORED if backup.spec.keep else ""),) if is_done else ()
-    return (_delete(job, job.message or "it has ended"), *done)
-
-
-def _is_corrected(view: View, job: Job) -> bool:
-    """Return whether a new keep Job would differ from the one that has failed."""
-    return supersedes(keep_job(view.with_allowed_image, view.observed.cluster), job.failed_hash)
+    return (_delete(job, SUPERSEDED if job.blocked_hash else job.message or "it has ended"), *done)
 
 
 def _start_keep_job(view: View, advice: str) -> RuleResult:
@@ -221,7 +227,7 @@ def _start_keep_job(view: View, advice: str) -> RuleResult:
         return _wait(Reason.DEPENDENCY_MISSING, view.observed.missing + advice)
     if view.observed.active_pods and not view.backup.spec.keep:
         return _wait_for_pods(view, Reason.WAITING)  # They could write the marker again.
-    return (Create(keep_job(view.with_allowed_image, view.observed.cluster)),)
+    return (Create(keep_job(view.with_current_pods)),)
 
 
 def _abandons_marker(backup: Backup) -> bool:
@@ -278,10 +284,9 @@ def delete_data(view: View) -> RuleResult:
     job = view.observed.delete_job
     if view.observed.restores:
         return _wait(Reason.IN_USE, f"{view.observed.restores[0]} is reading this backup")
-    backup = view.with_allowed_image
-    cluster = view.observed.cluster
+    backup = view.with_current_pods
     is_decided = backup.record.phase == BackupPhase.COMPLETED or backup.record.expired
-    wanted = delete_job(backup, cluster, only_incomplete=backup.spec.keep or not is_decided)
+    wanted = delete_job(backup, only_incomplete=backup.spec.keep or not is_decided)
     if job is None:
         return (Create(wanted),)
     if job.blocked_hash and supersedes(wanted, job.blocked_hash):
@@ -468,7 +473,11 @@ def ensure_job(view: View) -> RuleResult:
         return (_failed(view, f"FaunaCluster {spec.cluster_ref.name} was deleted"),)
     if any(view.now < stranded_at(pod) for pod in observed.active_pods):  # of a deleted Job
         return _wait_for_pods(view, BackupPhase.RUNNING)
-    return (Create(backup_job(view.backup, observed.cluster, view.remaining_s)),)
+    if observed.running_backups:  # They started while an earlier Job of this backup could not.
+        return _wait(
+            Reason.WAITING, f"FaunaBackup {', '.join(observed.running_backups)} is running"
+        )
+    return (Create(backup_job(view.with_current_pods, observed.cluster, view.remaining_s)),)
 
 
 def record_outcome(view: View) -> RuleResult:
@@ -478,7 +487,7 @@ def record_outcome(view: View) -> RuleResult:
         return None
     cluster = view.observed.cluster
     if job.blocked_hash and cluster is not None:
-        wanted = backup_job(view.backup, cluster, view.remaining_s)
+        wanted = backup_job(view.with_current_pods, cluster, view.remaining_s)
         if supersedes(wanted, job.blocked_hash):
             return (_delete(job, SUPERSEDED),)
     if job.state == "Running" or job.deleting:
@@ -505,13 +514,13 @@ def _reserve_more(view: View, job: Job) -> RuleResult:
     if job.needed_bytes > record.scratch_bytes:
         larger = msgspec.structs.replace(record, scratch_bytes=job.needed_bytes)
         return (PersistRecord(larger, why),)
-    wanted = backup_job(view.backup, cluster, view.remaining_s)
+    wanted = backup_job(view.with_current_pods, cluster, view.remaining_s)
     return (_delete(job, why),) if supersedes(wanted, job.failed_hash) else None
 
 
 def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:
     """Complete the backup if the result is for this backup and was verified as requested."""
-    record = view.backup.record
+    record = view.with_current_pods.record
     requested = view.backup.spec.verify
     reported = (result.backup_id, result.cluster_id)
     if reported != (record.backup_id, record.cluster_id):
@@ -612,7 +621,7 @@ def _wait_for_pods(view: View, reason: AnyReason) -> Blocked:
 
 
 def _failed(view: View, why: str) -> PersistRecord:
-    record = view.backup.record
+    record = (view.with_current_pods if view.backup.record.started_at else view.backup).record
     job = view.observed.job
     error = truncated(why or "the Job failed without an error message")
     attempts = job.failed if job is not None else record.attempts

@@ -19,7 +19,7 @@ import logging
 import random
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -70,6 +70,7 @@ from fauna_operator.model import (
     Observed,
     Plan,
 )
+from fauna_operator.model.actions import IMAGE_RULE
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
     cluster_status,
@@ -242,7 +243,9 @@ class ClusterReconciler(Reconciler):
         # Slow retries would outlast the leader's status, which the other actions may require.
         if not decision.actions and await self._retry(actor, decision):
             return 0.0
-        await self._act(actor, decision.actions, decision.rule)
+        # A refused check is no failure of the cluster, and its rule reports it.
+        with suppress(Refused) if decision.rule == IMAGE_RULE else nullcontext():
+            await self._act(actor, decision.actions, decision.rule)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)
         if requeue_after_s > WAITING_S and not (decision.actions or desired.spec.paused):
             await self._propagate_metadata(writer, observed)
@@ -351,7 +354,7 @@ class ClusterReconciler(Reconciler):
         log.info("%s/%s: %s: %s", *self._key, rule, action)
         if isinstance(action, CallLeader):
             await self._call_leader(actor, action)
-        elif isinstance(action, Create) and action.manifest["kind"] == "Pod":
+        elif isinstance(action, Create) and action.manifest["kind"] == "Pod" and rule != IMAGE_RULE:
             await self._create_pod(actor, action)
         else:
             await actor.perform(action)

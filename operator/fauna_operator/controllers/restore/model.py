@@ -7,13 +7,16 @@ import msgspec
 
 from fauna_operator.model import Blocked, Desired, Job
 from fauna_operator.model.actions import IssueClientCertificate
+from fauna_operator.model.api.cluster.members import Image
 from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.api.units import format_size
 from fauna_operator.model.backups import Backup
+from fauna_operator.model.conditions import ready_condition
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import AnyReason, Reason, RestorePhase
+from fauna_operator.model.images import ImageRecord
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.references import NO_REFERENTS, Referents
 from fauna_operator.model.restores import RestoreChanges, RestoreRequest, updated_restore_status
@@ -24,9 +27,25 @@ from fauna_operator.render.ownership import conflict_message
 class TargetCluster(msgspec.Struct, frozen=True):
     """The FaunaCluster that a restore targets."""
 
-    desired: Desired
+    desired: Desired  # with the proven images
     status: ClusterStatus
     spec: Manifest = {}  # the stored spec, unparsed
+    requested_image: Image = Image()  # `spec.image`, which may be unproven or too old
+
+    @property
+    def older_image(self) -> str:
+        """The image of the spec if only a restore can go back to it, otherwise ""."""
+        is_too_old = ImageRecord.from_status(self.status).is_too_old(self.requested_image)
+        return self.requested_image.reference if is_too_old else ""
+
+    @property
+    def is_checking_image(self) -> bool:
+        """Whether the cluster controller is about to find out if the spec's image is too old."""
+        if self.older_image or self.requested_image.reference == self.desired.spec.image.reference:
+            return False
+        reasons = ready_condition(self.status), self.status.get("pendingUpdate", {})
+        is_current = self.status.get("observedGeneration") == self.desired.generation
+        return not is_current or any(e.get("reason") == Reason.CHECKING_IMAGE for e in reasons)
 
     @property
     def situation(self) -> tuple[History, str]:

@@ -24,6 +24,7 @@ from fauna_operator.model.restores import (
 )
 from fauna_operator.model.results.jobs import ValidationResult
 from fauna_operator.policy import OperatorPolicy
+from fauna_operator.render.images import with_proven_images
 from fauna_operator.render.ownership import if_own
 
 Scan = Callable[[], AsyncIterator[Object]]
@@ -132,11 +133,10 @@ async def observe_database(
 
 
 def _parse_target(resource: Object, policy: OperatorPolicy, referents: Referents) -> TargetCluster:
-    return TargetCluster(
-        Desired.from_resource(resource, policy.member_image, referents),
-        cluster_status(resource),
-        resource["spec"],
-    )
+    desired = Desired.from_resource(resource, policy.member_image, referents)
+    status = cluster_status(resource)
+    proven = with_proven_images(desired, status)
+    return TargetCluster(proven, status, resource["spec"], desired.spec.image)
 
 
 async def _conflicting_restores(

@@ -182,6 +182,7 @@ def _start(
     changes["estimated_duration"] = duration.without_validation(request, observed)
     if request.spec.target.new_cluster is None and observed.target is not None:
         changes["cluster_uid"] = observed.target.desired.uid
+        changes["image"] = observed.target.older_image if _may_go_back(request) else ""
     return update_status(request, now, **changes)
 
 
@@ -193,9 +194,17 @@ def _await_target(request: RestoreRequest, observed: Observation, now: float) ->
     if needs_members and observed.target is not None and observed.target.desired.spec.hibernated:
         why = f"FaunaCluster {request.cluster} is hibernated; resume it to continue"
         return wait(request, now, why, Reason.CLUSTER_HIBERNATED)
+    if _may_go_back(request) and observed.target is not None and observed.target.is_checking_image:
+        return wait(request, now, f"FaunaCluster {request.cluster} is checking its new image")
     if observed.other_restores:
         return wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
     return database.prepare(request, observed, now) if request.database_path else None
+
+
+def _may_go_back(request: RestoreRequest) -> bool:
+    """Return whether a restore may use an image that is too old for the data that it replaces."""
+    is_own = is_automatic(request.resource) or is_reseed(request.resource)
+    return request.spec.target.in_place is not None and not (request.from_survivor or is_own)
 
 
 def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> RestoreChanges:
@@ -460,6 +469,10 @@ def _consent_offer(
         terms = f"All data of {cluster} will be replaced with that of another cluster."
     if request.spec.source.standby:
         terms += " It will be a read-only standby."
+    if request.status.image:
+        terms += f" The members will go back to the image {request.status.image}."
+    elif (image := target.requested_image.reference) != target.desired.spec.image.reference:
+        terms += f" The members will not get the unproven image {image}."
     if estimate:
         terms += f" The cluster will be down for about {estimate}."
     subject = request.subject(*target.situation)
@@ -499,8 +512,11 @@ def _await_consent(request: RestoreRequest, observed: Observation, now: float) -
 
 def _desired(request: RestoreRequest, observed: Observation, policy: OperatorPolicy) -> Desired:
     """Return the cluster spec that provides the validation Job's image and scheduling."""
-    if observed.target is not None:
-        return observed.target.desired
+    if (target := observed.target) is not None:
+        if request.status.image != target.requested_image.reference:
+            return target.desired
+        spec = msgspec.structs.replace(target.desired.spec, image=target.requested_image)
+        return msgspec.structs.replace(target.desired, spec=spec)
     metadata = {"name": request.cluster, "namespace": request.namespace, "uid": ""}
     new_cluster = request.spec.target.new_cluster
     assert new_cluster is not None, "an in-place restore has a target after Pending"

@@ -32,9 +32,11 @@ from fauna_operator.model.conditions import (
     stored_conditions,
 )
 from fauna_operator.model.enums import BackupPhase, Reason
+from fauna_operator.model.problems import NOT_STARTED_REASONS
 
 SCHEDULE_KIND = "FaunaScheduledBackup"
 MISSED_MAX = 1_000  # the most missed runs that one reconcile counts
+NOT_STARTED_MAX = 3  # this many backups whose Job cannot start do hold up the next run
 
 
 class Schedule(msgspec.Struct, frozen=True):
@@ -187,9 +189,13 @@ def _due_run(
 ) -> PlanResult:
     """Create the backup that is due, after applying the concurrency policy and skipping runs."""
     active = [backup for backup in observed.backups if backup.active]
-    if active and schedule.spec.concurrency_policy == "Forbid":
-        return Blocked(Reason.WAITING, f"FaunaBackup {active[0].name} is still running")
-    if active:
+    if schedule.spec.concurrency_policy == "Forbid":
+        running = [backup for backup in active if backup.reason not in NOT_STARTED_REASONS]
+        if running or len(active) >= NOT_STARTED_MAX:
+            return Blocked(
+                Reason.WAITING, f"FaunaBackup {(running or active)[0].name} is still running"
+            )
+    elif active:
         return tuple(
             Delete(
                 KIND, backup.name, backup.uid, backup.resource_version, "replaced by the next run"

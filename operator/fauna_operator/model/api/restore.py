@@ -352,6 +352,10 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     source: Annotated[ExternalBackup, UNVALIDATED] | None = None
     """The location of the backup, as resolved when the restore was accepted."""
 
+    image: str = ""
+    """The cluster's `spec.image`, if that is too old for its present data and the restore goes back
+    to it. That image then validates and restores the backup, and the members start with it."""
+
     scratch_bytes: Annotated[Int64, INTERNAL] = 0
     """The scratch space that a Job has asked for, because its reservation was too small for the
     data. The later Jobs reserve it."""

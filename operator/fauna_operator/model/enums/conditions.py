@@ -82,6 +82,7 @@ class Reason(StrEnum):
     CHANGE_PENDING = "ChangePending"  # a membership change is being committed
     CHANGING_ROLE = "ChangingRole"  # a confirmed FaunaRoleChange is running
     CHECKING_BACKUPS = "CheckingBackups"
+    CHECKING_IMAGE = "CheckingImage"
     DRAINING = "Draining"
     PAUSED = "Paused"
     RECOVERING = "Recovering"  # a FaunaRestore is waiting
@@ -104,6 +105,10 @@ class Reason(StrEnum):
     LEASE_EXPIRED = "LeaseExpired"
     ROLE_NOT_CONFIRMED = "RoleNotConfirmed"  # the evidence of the role is contrary or unreadable
     IDENTITY_MISMATCH = "IdentityMismatch"
+    IMAGE_CHECK_BLOCKED = "ImageCheckBlocked"
+    IMAGE_TOO_OLD = "ImageTooOld"
+    IMAGE_UNPROVEN = "ImageUnproven"  # only in a prediction
+    IMAGE_UNUSABLE = "ImageUnusable"
     INCONSISTENT_VOLUMES = "InconsistentVolumes"
     INVALID_MAINTENANCE_WINDOW = "InvalidMaintenanceWindow"
     MEMBERS_NOT_READY = "MembersNotReady"

@@ -37,6 +37,7 @@ def started_backup(storage: dict[str, Any], **spec: Any) -> Backup:
         cluster_id=CLUSTER_ID,
         image="faunadb:1",
         image_pull_policy="IfNotPresent",
+        pod_template=SOURCE.pod_template,
         storage=msgspec.convert(storage, BackupStore),
         started_at="2026-11-24T00:00:01Z",
     )

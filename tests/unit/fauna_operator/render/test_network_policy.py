@@ -17,6 +17,7 @@ from fauna_operator.model import names
 from fauna_operator.model.objects import container_spec
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import listing
+from fauna_operator.render.images import check_pod
 from fauna_operator.render.network_policy import network_policies
 from support.chart import ROOT, of_kind, render
 from support.k8s import fake_cluster, rendered_pods
@@ -41,6 +42,7 @@ NAMESPACE = DESIRED.namespace
 PODS = {
     "member": pods()["member"],
     **{kind: each["spec"]["template"] for kind, each in every_workload().items()},
+    "image check": check_pod(DESIRED, "member", set()),
     "list": listing.listing_pod(DESIRED.spec, [], 1),
     "prune": listing.pruning_pod(DESIRED.spec, [], 1),
     "delete by plugin": listing.deletion_pod(DESIRED.spec, [], 1),

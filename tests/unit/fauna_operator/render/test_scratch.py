@@ -15,6 +15,7 @@ from fauna_operator.model.api.units import quantity
 from fauna_operator.model.objects import Manifest, container_spec
 from fauna_operator.render import listing, scratch
 from fauna_operator.render.backups import backup_job, parse_cluster
+from fauna_operator.render.images import check_pod
 from fauna_operator.render.restores import LoadJobSpec, load_job
 from faunadb.backup import space
 from faunadb.cli.main import commands
@@ -73,6 +74,7 @@ def test_every_pod_either_reserves_scratch_space_or_has_only_small_directories()
     spec = desired_of(cluster()).spec
     builders = listing.listing_pod, listing.pruning_pod, listing.deletion_pod
     pods = [each["spec"]["template"] for each in every_workload().values()]
+    assert [] == check_pod(desired_of(cluster()), "member", set())["spec"]["volumes"]
 
     for pod in [*pods, *(build(spec, [], 60) for build in builders)]:
         volumes = [each for each in pod["spec"]["volumes"] if "emptyDir" in each]
@@ -86,7 +88,7 @@ def test_only_the_modules_of_those_pods_build_a_command_pod() -> None:
     sources = Path(fauna_operator.__file__).parents[1].glob("fauna_*/**/*.py")
     found = {path.stem for path in sources if re.search(r"\bcommand_pod\(", path.read_text())}
 
-    assert {"backups", "inspection", "listing", "restores", "workloads"} == found
+    assert {"backups", "images", "inspection", "listing", "restores", "workloads"} == found
 
 
 @pytest.mark.parametrize("name", WRITERS)

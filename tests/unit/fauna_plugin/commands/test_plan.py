@@ -16,6 +16,7 @@ from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.render.restrictions import Restrictions
 from support.effort import sample, seeds
 from support.k8s.fake_cluster import NAME, resource
+from support.k8s.workload_cluster import running
 from support.k8s.zoned_cluster import CLASSES, POLICY, PVC, ZonedEnvironment, started
 from support.k8s.zoned_kubectl import ZonedKubectl
 
@@ -240,7 +241,20 @@ def test_restart_outside_the_window_is_listed_with_its_wait() -> None:
     )
 
     assert {1} == numbers(forecast["members"], "Restart")
-    assert ["OutsideMaintenanceWindow"] == reasons(forecast["notes"])
+    assert ["OutsideMaintenanceWindow", "ImageUnproven"] == reasons(forecast["notes"])
+
+
+@pytest.mark.parametrize("tag", ["level3", "0.5.0"])
+@pytest.mark.sampled(1)
+def test_downgrade_to_an_image_that_has_run_or_names_its_version_is_refused(tag: str) -> None:
+    env = running(replicas=1, image={"tag": "level3"})
+    env.edit(image={"tag": "level4"})
+    env.run(0)
+    del env.spec["backup"]
+
+    forecast = predicted(ZonedKubectl(env), image={"tag": tag})
+
+    assert (["ImageTooOld"], []) == (reasons(forecast["problems"]), forecast["members"])
 
 
 @pytest.mark.parametrize(("zones", "problems"), [("abc", []), ("ab", ["Unschedulable"])])

@@ -18,6 +18,10 @@ from fauna_operator.policy import OperatorPolicy
 STEP_S = GAP_S_MAX - 5  # the virtual time that passes when a plan has no actions
 PLANS_MAX = 20_000
 NOT_PREDICTED = "NotPredicted"
+UNPROVEN = (
+    " is unproven. The operator starts it once, and changes no working pod if it fails or is too "
+    "old for the data"
+)
 # The rules for credentials, Services, roles, restores and backups. They depend on Secrets, Jobs and
 # other sites, which the world lacks. A change of the spec makes none of them stop or move a member.
 UNMODELLED = frozenset(
@@ -69,6 +73,9 @@ def predict(
             now = epoch(step.staging.next_window)
         elif idle_s > idle_s_max:
             _end(desired, observed, step, problems, notes)
+            notes += (
+                Finding(Reason.IMAGE_UNPROVEN, each + UNPROVEN) for each in sorted(world.unproven)
+            )
             return recorder.forecast(problems, notes), actions
         else:
             elapsed_s, idle_s = elapsed_s + STEP_S, idle_s + STEP_S

@@ -19,6 +19,7 @@ from fauna_operator.model import (
     TransferLeadership,
     names,
 )
+from fauna_operator.model.actions import IMAGE_RULE
 from fauna_operator.model.api.cluster.status import internal
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.enums import OperationType
@@ -97,6 +98,8 @@ class Recorder:
 
     def record(self, action: Action, plan: Plan) -> None:
         """Record an action that the world has just applied."""
+        if plan.rule == IMAGE_RULE:
+            return
         match action:
             case Create() if action.manifest["kind"] == "Pod":
                 self._started.add(member_id(action.manifest) or 0)

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.cluster.observe import parse
+from fauna_operator.controllers.cluster.observe.images import image_check, is_image_check
 from fauna_operator.controllers.cluster.placement import Placement
 from fauna_operator.model import (
     Action,
@@ -43,18 +44,21 @@ from fauna_operator.model import (
     TransferLeadership,
 )
 from fauna_operator.model.api.cluster.status import cluster_status, internal
+from fauna_operator.model.api.cluster.versions import released_level
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import ConditionType, Reason
+from fauna_operator.model.images import CheckResult, ImageRecord
 from fauna_operator.model.nodes import NodeList
-from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.model.objects import CONTAINER, Manifest, Object
 from fauna_operator.model.observed import OtherUpgrades
 from fauna_operator.model.placement import NodeAffinity
 from fauna_operator.model.problems import pod_problem
 from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
 from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import is_part_of, member_id
+from fauna_operator.render.restrictions import pod_images
 
 PVC = "PersistentVolumeClaim"
 WORKING_STATES = ("Member", "CatchingUp", "Starting", "Waiting", "NoPod")  # of `status.members`
@@ -92,6 +96,11 @@ class World:
         self._reads_nodes = internal(self.status).get("policy", {"readsNodes": True})["readsNodes"]
         self._steps = 0
         self._last_nodes: dict[int, str] = {}
+        self._images = ImageRecord.from_status(self.status)
+        history = self._objects.get(("ConfigMap", f"{desired.name}-template"))
+        recorded = parse_template_history(history, desired).feature_level
+        self._feature_level = self._images.feature_level or recorded
+        self.unproven: set[str] = set()  # the images whose check is assumed to pass
         self._read_members()
 
     def _read_members(self) -> None:
@@ -160,6 +169,7 @@ class World:
             else tuple(filter(None, map(nodes.by_name.get, sorted(used)))),
             node_list=nodes,
             templates=parse_template_history(templates, desired),
+            image_checks=tuple(map(image_check, filter(is_image_check, self._of_kind("Pod")))),
         )
         return Observed(
             "",
@@ -221,6 +231,7 @@ class World:
             role="leader",
             open=self.is_open,
             writes=self._writes,
+            cluster_feature_level=self._feature_level,
             configuration=Configuration(
                 ConfigurationId(identity.incarnation, 1, self._steps),
                 voters,
@@ -300,6 +311,9 @@ class World:
 
     def run_kubelets(self) -> None:
         """Finish the deletions, and schedule and start the pods."""
+        for item in filter(is_image_check, self._of_kind("Pod")):
+            if not (check := image_check(item)).has_passed and check.problem is None:
+                self._pass_check(item, check.image)
         for pod in self._pods():
             item = self._objects["Pod", pod.name]
             if pod.uid in self._failing:
@@ -312,6 +326,15 @@ class World:
             else:
                 scheduled = _condition("PodScheduled", "False") | {"message": NO_NODE}
                 item["status"] = {"phase": "Pending", "conditions": [scheduled]}
+
+    def _pass_check(self, item: Manifest, image: str) -> None:
+        """Report the level that the image has shown before, or that of the release in its tag."""
+        level = dict(self._images.levels).get(image) or released_level(image)
+        if (level or self._feature_level) >= self._feature_level:
+            self.unproven.update(pod_images(item["spec"]))
+        result = msgspec.json.encode(CheckResult(level or self._feature_level)).decode()
+        state = {"terminated": {"exitCode": 0, "message": result}}
+        item["status"] = {"containerStatuses": [{"name": CONTAINER, "state": state}]}
 
     def _schedule(self, pod: Pod, item: Manifest) -> bool:
         """Give a pod its previous node, or else one in the emptiest zone. Bind its PVC."""

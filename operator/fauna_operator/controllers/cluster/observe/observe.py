@@ -21,6 +21,11 @@ from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.diagnosis import diagnose_pod
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
+from fauna_operator.controllers.cluster.observe.images import (
+    image_check,
+    is_image_check,
+    log_reader_images,
+)
 from fauna_operator.controllers.cluster.observe.nodes import NodeReader
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
 from fauna_operator.controllers.job.observe import parse_job, read_job
@@ -38,6 +43,7 @@ from fauna_operator.model import (
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.enums import RestorePhase
+from fauna_operator.model.images import ImageCheck
 from fauna_operator.model.nodes import NodeList
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.problems import finalizer_problem
@@ -340,6 +346,10 @@ async def _read_inventory(
         nodes=nodes.nodes,
         node_list=node_list,
         templates=parse_template_history(config_maps.get(f"{desired.name}-template"), desired),
+        image_checks=tuple(
+            [await _diagnose_check(kube, p) for p in own("Pod") if is_image_check(p)]
+        ),
+        log_reader_images=log_reader_images(listed["Pod"].result()),
     )
     return inventory, ca_secret, config_maps.get(f"{desired.name}-identity")
 
@@ -365,6 +375,11 @@ async def _diagnose_members(kube: KubernetesReader, items: list[Object]) -> tupl
         if (pod := parse.pod(item))
     ]
     return tuple(pods)
+
+
+async def _diagnose_check(kube: KubernetesReader, item: Object) -> ImageCheck:
+    check = image_check(item)
+    return msgspec.structs.replace(check, problem=check.problem or await diagnose_pod(kube, item))
 
 
 class _ClientTls(NamedTuple):

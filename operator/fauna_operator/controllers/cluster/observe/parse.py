@@ -75,6 +75,7 @@ def pod(item: Object) -> Pod | None:
         role=labels.get(names.ROLE, ""),
         serving=labels.get(names.SERVING, ""),
         template_hash=annotation(item, names.TEMPLATE_HASH),
+        image=container_spec(item).get("image", ""),
         unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
         waiting=waiting_state(item).get("reason", ""),
         exit_code=last_exit.get("exitCode"),

@@ -37,7 +37,7 @@ from fauna_operator.controllers.cluster.plan.restore import base_backup, recover
 from fauna_operator.controllers.cluster.plan.role import change, fencing_record, rebuild, standby
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Blocked, Desired, Observed, Plan
-from fauna_operator.model.actions import LEADER_ZONE_RULE
+from fauna_operator.model.actions import IMAGE_RULE, LEADER_ZONE_RULE
 from fauna_operator.model.enums import OperationType, Reason
 from fauna_operator.policy import OperatorPolicy
 
@@ -124,6 +124,8 @@ RULES = (
     Rule("detect_failed_rollout", rollout.detect_failed_rollout),
     Rule("ensure_pods", resources.ensure_pods),
     Rule("delete_broken_pods", resources.delete_broken_pods),
+    # Needs no leader, and follows the members' pods, which come first under a quota.
+    Rule(IMAGE_RULE, rollout.check_images, progress_reason=Reason.UPDATING),
     # Precedes every promotion, after which the member on that node could no longer give way.
     Rule("reclaim_node", scheduling.reclaim_node, uses_node_list=True),
     Rule("redirect_pending_pods", zones.redirect_pending_pods, uses_node_list=True),
@@ -236,6 +238,7 @@ def plan(
         step,
         blocked=blocked,
         staging=view.staging,
+        images=view.images.record,
         moves=view.moves,
         retries=retries,
         drain_obstacle=node_drain.obstacle(view),

@@ -271,10 +271,12 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
     """Run one Job for each volume. Returns `NOTHING` once all have reported."""
     jobs = {pvc: _job(view, pvc) for pvc in volumes}
     if missing := [pvc for pvc, job in jobs.items() if job is None]:
-        return Outcome(tuple(Create(inspection_job(view.desired, pvc)) for pvc in missing))
+        return Outcome(tuple(Create(inspection_job(view.images.workloads, pvc)) for pvc in missing))
     for pvc, job in jobs.items():
         assert job is not None, "the missing Jobs were created above"
-        if supersedes(inspection_job(view.desired, pvc), job.blocked_hash or job.failed_hash):
+        if supersedes(
+            inspection_job(view.images.workloads, pvc), job.blocked_hash or job.failed_hash
+        ):
             return Outcome((Delete("Job", job.name, job.uid, job.resource_version, SUPERSEDED),))
         if job.state == "Running":
             return Outcome.stop(

@@ -8,6 +8,7 @@ Invariant: hibernation never changes a volume or the Raft configuration.
 """
 
 from fauna_operator.controllers.cluster.plan.fencing import report
+from fauna_operator.controllers.cluster.plan.images import stop_checks
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Delete
 from fauna_operator.model.enums import Reason
@@ -31,7 +32,7 @@ def hibernate(view: View) -> Outcome:
         for pod in inventory.pods
         if not pod.deleting or view.observed.node_is_gone(pod)
     )
-    if deletions:
+    if deletions := (*deletions, *stop_checks(inventory.image_checks)):
         return Outcome(deletions)
     if pods := (*inventory.pods, *inventory.predecessor_pods):
         message = f"waiting for {', '.join(pod.name for pod in pods)} to terminate"

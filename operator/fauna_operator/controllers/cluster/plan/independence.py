@@ -66,6 +66,8 @@ INDEPENDENCE = {
     "detect_failed_rollout": Independence("the rollback", ("roll_out",)),
     "ensure_pods": Independence("the start of the member"),
     "delete_broken_pods": Independence("the restart of the failed member"),
+    # The rule reports a refusal itself, together with the way to go on without the check.
+    "check_images": Independence("the check of new images", is_preparation=True),
     "reclaim_node": Independence("the return of the voter to its node"),
     "redirect_pending_pods": Independence("the start of the member in another zone"),
     "resize_pvcs": Independence("the expansion of volumes"),

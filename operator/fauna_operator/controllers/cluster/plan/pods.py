@@ -17,11 +17,10 @@ def new_pod(view: View, member_id: int, avoided_zones: tuple[str, ...] | None = 
     `avoided_zones` is the member's entry of `zones.avoided_zones`, if it has one.
     """
     fallback = view.fallback(member_id)
-    desired = fallback or view.effective_desired
+    desired = fallback or view.template_for(member_id)
     scheduling = desired.spec.scheduling
     pod = member_pod(desired, view.identity, member_id)
-    good_hash = view.observed.inventory.templates.good
-    pod["metadata"]["annotations"][TEMPLATE_HASH] = good_hash if fallback else view.target_hash
+    pod["metadata"]["annotations"][TEMPLATE_HASH] = view.hash_of(desired)
     if view.observed.leader is not None and not is_new(view, member_id):
         pod["metadata"]["labels"][SERVING] = "false"  # until `route_clients` sees it rejoin
     if avoided_zones is not None and fallback is None:

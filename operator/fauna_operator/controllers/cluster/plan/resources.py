@@ -339,11 +339,15 @@ def delete_broken_pods(view: View) -> Outcome:
                 actions.append(_delete_pod(pod, "its node is gone", force=True))
         elif pod.phase in ("Failed", "Succeeded"):
             actions.append(_delete_pod(pod, pod.phase))
-        elif view.holds_deleted_pvc(pod) or pod.template_hash == view.target_hash:
+        elif view.holds_deleted_pvc(pod) or _is_current(view, pod):
             continue
         elif (why := _failure(view, pod)) and _would_be_updated(view, pod):
             actions.append(_delete_pod(pod, f"{why}, and its template changed"))
     return Outcome(tuple(actions))
+
+
+def _is_current(view: View, pod: Pod) -> bool:
+    return pod.template_hash == view.hash_of(view.template_for(pod.member_id))
 
 
 def _would_be_updated(view: View, pod: Pod) -> bool:

@@ -2,7 +2,8 @@
 
 Pods are updated one at a time: broken pods and members that are behind first, then learners, then
 followers, and the leader last. The next pod is deleted only after the previous one has caught up
-and has been Ready for `minReadyDuration`. `staging.py` decides when planned restarts may begin.
+and has been Ready for `minReadyDuration`. `images.py` decides whether the images of a template are
+proven, and `staging.py` when planned restarts may begin.
 A working pod is deleted only if a node fits its successor, and after that has passed a dry run.
 Otherwise its member is one of `View.moves`, which `replacement.py` replaces.
 
@@ -18,6 +19,7 @@ own. Without the ConfigMap, no rollback is possible and every change counts as t
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.images import stop_checks
 from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
 from fauna_operator.controllers.cluster.plan.pods import new_pod
 from fauna_operator.controllers.cluster.plan.scheduling import (
@@ -56,6 +58,19 @@ def report_invalid_window(view: View) -> Outcome:
     return Outcome.note(Reason.INVALID_MAINTENANCE_WINDOW, error) if error else NOTHING
 
 
+def check_images(view: View) -> Outcome:
+    """Run the checks that `images.py` asks for, and delete the pods of any others."""
+    images = view.images
+    pods = [images.pod_of(check) for check in images.checks]
+    obsolete = [pod for pod in view.observed.inventory.image_checks if pod not in pods]
+    missing = [check for check, pod in zip(images.checks, pods, strict=True) if pod is None]
+    obstacle = images.obstacle
+    # An upgrade that the owner has not asked for leaves the cluster Ready; see `pendingUpdate`.
+    is_reported = obstacle is not None and obstacle.reason != view.staging.reason
+    blocked = (obstacle,) if obstacle and is_reported else ()
+    return Outcome(tuple(stop_checks(obsolete) or missing), blocked)
+
+
 def detect_failed_rollout(view: View) -> Outcome:
     """Record the desired template as failed if it was rejected or a member did not become Ready."""
     history = view.observed.inventory.templates
@@ -77,7 +92,7 @@ def detect_failed_rollout(view: View) -> Outcome:
     why = _template_error(view)
     if not why:
         return NOTHING
-    if _feature_level(view) > history.feature_level:
+    if history.spec is not None and view.images.is_too_old(history.spec.image):
         return Outcome.note(
             Reason.ROLLOUT_STUCK,
             f"{why}; cannot roll back, because the feature level was raised and only the "
@@ -189,6 +204,9 @@ def _restart(view: View, victim: Pod, target_hash: str) -> Outcome:
     if victim.deleting or waiting:
         first = waiting[0] if waiting else victim.member_id
         return Outcome.stop(Reason.WAITING_FOR_MEMBER, f"member {first} is not stable yet")
+    if readers := _outdated_log_readers(view, victim):
+        why = f"{', '.join(readers)} must get the new image before the last member does"
+        return Outcome.stop(Reason.WAITING_FOR_MEMBER, why)
     if victim.member_id == leader.member_id and len(voters) > 1:
         return Outcome(
             (
@@ -211,9 +229,18 @@ def _has_faulty_sidecar(view: View, pod: Pod) -> bool:
     return is_failing and view.healthy(pod.member_id)
 
 
-def _feature_level(view: View) -> int:
-    leader = view.observed.leader
-    return leader.cluster_feature_level if leader is not None else 1
+def _outdated_log_readers(view: View, victim: Pod) -> list[str]:
+    """Return the pods of the archiver and the replayer that still share a last member's image.
+
+    The restart of that member raises the feature level, and they could not read the log after it.
+    """
+    history = view.observed.inventory.templates
+    image = view.effective_desired.spec.image.reference
+    has_old_image = history.spec is not None and history.spec.image.reference != image
+    if not has_old_image or victim.template_hash != history.good or len(view.outdated_pods) > 1:
+        return []
+    readers = view.observed.inventory.log_reader_images
+    return sorted(name for name, each in readers.items() if each == victim.image)
 
 
 def _may_be_reverted(view: View, pod: Pod) -> bool:
@@ -228,7 +255,7 @@ def _may_be_reverted(view: View, pod: Pod) -> bool:
 def _record_good_template(view: View) -> Outcome:
     """Record the desired template as good once all members are stable on it."""
     history = view.observed.inventory.templates
-    level = _feature_level(view)
+    level = view.images.record.feature_level
     good = TemplateHistory(
         view.desired_hash, view.desired.spec, "", level, view.policy.member_image
     )

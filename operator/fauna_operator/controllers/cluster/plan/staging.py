@@ -12,6 +12,7 @@ A turn is stored in `status.upgrade` before the first restart, so a new operator
 Invariants:
 - Without a turn, a new version of the operator restarts no working member.
 - Only a healthy cluster gets a turn, so a fault that existed before never counts as a failure.
+- An upgrade gets no turn before its image is proven; see `images.py`.
 - A cluster that is paused, hibernated, being deleted or outside its window holds no turn.
 - A message contains nothing about another cluster, which may belong to another tenant.
 """
@@ -19,7 +20,7 @@ Invariants:
 import msgspec
 
 from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
-from fauna_operator.model.actions import Staging
+from fauna_operator.model.actions import Blocked, Staging
 from fauna_operator.model.api.cluster.members import MaintenanceWindow
 from fauna_operator.model.api.cluster.status import Upgrade
 from fauna_operator.model.api.units import iso, seconds
@@ -43,6 +44,7 @@ class Situation(msgspec.Struct, frozen=True):
     window: Window = Window()
     previous: Upgrade | None = None  # from the status
     is_upgrade: bool = False
+    image_obstacle: Blocked | None = None  # why the desired template is held
     has_turns: bool = True  # the administrator lets the operator begin upgrades
     is_urgent: bool = False  # the change is a repair, or the owner has requested a restart
     has_old_pods: bool = True
@@ -79,6 +81,8 @@ def _obstacle(facts: Situation, turn: Upgrade | None) -> tuple[Reason | None, st
     window = facts.window
     if facts.has_failed or facts.is_stopped or not facts.has_old_pods:
         return None, ""
+    if facts.is_upgrade and facts.image_obstacle is not None:
+        return Reason(facts.image_obstacle.reason), facts.image_obstacle.message
     needs_turn = facts.is_upgrade and (turn is None or turn.state != "Rolling")
     if needs_turn and not facts.has_turns:
         return Reason.UPGRADE_NOT_REQUESTED, (

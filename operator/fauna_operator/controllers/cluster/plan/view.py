@@ -13,6 +13,7 @@ from functools import cached_property
 import msgspec
 
 from fauna_operator.controllers.cluster.placement import Placement
+from fauna_operator.controllers.cluster.plan.images import Images
 from fauna_operator.controllers.cluster.plan.staging import Situation, decide, window_state
 from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.controllers.cluster.volumes import pending_replacements
@@ -144,8 +145,18 @@ class View:
 
     @property
     def spec_unusable(self) -> bool:
-        """Return whether a member pod is known not to work with the current spec."""
+        """Return whether a member pod may not work with the current spec."""
+        return self._spec_invalid or self.images.is_held
+
+    @property
+    def _spec_invalid(self) -> bool:
         return self.server_secret_unusable or "member" in self.template_errors
+
+    @cached_property
+    def images(self) -> Images:
+        """Return which image runs where."""
+        facts = self.desired_hash, self.template_errors, self.template_failed
+        return Images(self.desired, self.observed, self.now, *facts)
 
     @cached_property
     def joining_member_ids(self) -> tuple[int, ...]:
@@ -188,23 +199,45 @@ class View:
     @cached_property
     def effective_desired(self) -> Desired:
         """Return the desired state, with the last good spec if the new one fails or must wait."""
-        good = self.observed.inventory.templates.spec
-        if good is None:
-            return self.desired
-        # The previous default image may no longer be allowed, and a lost pod must still return.
-        restrictions = self.policy.restrictions
-        waits = self.staging.keeps_template and not restrictions.template_error(good, "member")
-        keeps_good = waits or self.template_failed or self.spec_unusable
-        return msgspec.structs.replace(self.desired, spec=good) if keeps_good else self.desired
+        return self._template(is_held=self.images.is_held)
 
-    @property
-    def target_hash(self) -> str:
-        """Return the hash that identifies the pods of `effective_desired`.
+    def template_for(self, member_id: int) -> Desired:
+        """Return `effective_desired`, unless this member is broken and takes a correction."""
+        is_corrected = member_id in self.images.corrections
+        return self._template(is_held=False) if is_corrected else self.effective_desired
+
+    def _template(self, *, is_held: bool) -> Desired:
+        if self._spec_invalid or self.template_failed or self.staging.keeps_template or is_held:
+            return self.last_good or self.desired
+        return self.desired
+
+    @cached_property
+    def last_good(self) -> Desired | None:
+        """Return the state with the last good template, or None if no member can have that.
+
+        Its image may no longer be allowed, and a lost pod must still return with a valid spec.
+        """
+        good = self.images.previous
+        if good is None:
+            return None
+        is_forbidden = self.policy.restrictions.template_error(good, "member")
+        is_usable = not is_forbidden or self._spec_invalid
+        return msgspec.structs.replace(self.desired, spec=good) if is_usable else None
+
+    def hash_of(self, template: Desired) -> str:
+        """Return the hash that identifies the pods of a template.
 
         The last good template keeps its recorded hash, even if this release renders it differently.
         """
-        is_desired = self.effective_desired is self.desired
-        return self.desired_hash if is_desired else self.observed.inventory.templates.good
+        history = self.observed.inventory.templates
+        if template is self.desired:
+            return self.desired_hash
+        return history.good if template.spec is history.spec else template_hash(template)
+
+    @cached_property
+    def target_hash(self) -> str:
+        """Return the hash that identifies the pods of `effective_desired`."""
+        return self.hash_of(self.effective_desired)
 
     @cached_property
     def placement(self) -> Placement:
@@ -260,18 +293,13 @@ class View:
 
     def fallback(self, member_id: int) -> Desired | None:
         """Return the last good state if only that has a node for a member that needs one."""
-        history = self.observed.inventory.templates
         pod = self.observed.pod(member_id)
         pvc = self.observed.pvc(member_id)
-        leader = self.observed.leader
         if pvc is None or pvc.affinity is None or pvc.quarantined or (pod is not None and pod.node):
             return None
-        if history.spec is None or history.good == self.target_hash:
+        good = self.last_good
+        if good is None or self.hash_of(good) == self.target_hash:
             return None
-        is_too_old = leader is not None and leader.cluster_feature_level > history.feature_level
-        if is_too_old or self.policy.restrictions.template_error(history.spec, "member"):
-            return None
-        good = msgspec.structs.replace(self.desired, spec=history.spec)
         if self.placement.nodes_for(member_id):
             return None
         return good if Placement(good, self.observed).nodes_for(member_id) else None
@@ -422,6 +450,7 @@ def _situation(view: View) -> Situation:
         window_state(spec.maintenance_window, view.now),
         previous,
         is_upgrade=is_upgrade,
+        image_obstacle=view.images.obstacle,
         has_turns=view.policy.upgrades_max > 0,
         is_urgent=not is_upgrade and _is_urgent(view, history.spec),
         has_old_pods=len(new_pods) < len(pods),

@@ -50,7 +50,7 @@ from fauna_operator.model import (
     RotateCa,
     UpdateRoleChangeStatus,
 )
-from fauna_operator.model.actions import LEADER_ZONE_RULE
+from fauna_operator.model.actions import IMAGE_RULE, LEADER_ZONE_RULE
 from fauna_operator.model.api.common import Condition
 from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import (
@@ -426,10 +426,11 @@ def _stays_ready(desired: Desired, observed: Observed, plan: Plan) -> bool:
     previous = find_condition(observed.status, ConditionType.READY, "True")
     if plan.rule == LEADER_ZONE_RULE:
         return bool(previous)
-    return previous.get("observedGeneration") == desired.generation and all(
+    is_routine = plan.rule == IMAGE_RULE or all(
         action.kind != "Pod" if isinstance(action, Delete) else isinstance(action, MAINTENANCE)
         for action in plan.actions
     )
+    return previous.get("observedGeneration") == desired.generation and is_routine
 
 
 def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:

@@ -47,6 +47,7 @@ from fauna_operator.model.api.cluster.status import (
     stored_fields,
     stored_internal_fields,
 )
+from fauna_operator.model.api.common import as_json
 from fauna_operator.model.api.consent import Consent
 from fauna_operator.model.api.units import iso, quantity
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
@@ -203,6 +204,8 @@ def _bookkeeping(desired: Desired, observed: Observed, plan: Plan, now: float) -
         fields["joined"] = joined
     if size_bytes := state_bytes(observed):
         fields["stateBytes"] = size_bytes
+    if images := as_json(plan.images):
+        fields["images"] = images
     if accepted := msgspec.to_builtins(desired.accepted):
         fields["accepted"] = accepted
     if observed.leader is not None and (config := observed.configuration) is not None:

@@ -75,8 +75,9 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     tolerate two and seven tolerate three."""
 
     image: Image = Image()
-    """The container image of the members and of their backup Jobs. Changing it starts a rolling
-    update."""
+    """The container image of the members, the archiver, the replayer and the Jobs. A new image is
+    first started once in a pod of its own. If it works and can read the data, a rolling update
+    follows."""
 
     resources: Annotated[Resources, Keywords(default=Resources())] = Resources()
     """The CPU and memory of each member's container. Changing them starts a rolling update. A

@@ -596,6 +596,10 @@ class Internal(TypedDict, total=False):
     accepted: Object
     """The settings from the last spec that agreed with the cluster's role."""
 
+    images: Object
+    """The proven image and pod templates, which the archiver, the replayer and the Jobs get, and
+    the feature levels of the cluster and of its recent images."""
+
     restoreOrigin: Object
     """How the current incarnation started, if a FaunaRestore or a copied volume started it."""
 

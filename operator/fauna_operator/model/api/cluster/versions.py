@@ -8,6 +8,17 @@ import re
 from fauna_operator.model.api.cluster.status import ClusterStatus
 
 _RELEASE = re.compile(r"([0-9]{1,9})\.([0-9]{1,9})\.[0-9]{1,9}")
+_FEATURE_LEVELS = {"0.1": 1, "0.2": 1, "0.3": 1, "0.4": 2, "0.5": 3, "0.6": 4}
+
+
+def released_level(image: str) -> int:
+    """Return the feature level of the earlier release that an image's tag names, or 0 if none.
+
+    >>> [released_level(each) for each in ("faunadb:0.5.1", "r:5000/db:v0.6.0-eu", "faunadb:main")]
+    [3, 4, 0]
+    """
+    found = _RELEASE.match(image.rpartition(":")[2].removeprefix("v"))
+    return _FEATURE_LEVELS.get(f"{found[1]}.{found[2]}", 0) if found else 0
 
 
 def unsupported_versions(status: ClusterStatus, own: str, minors_ahead: int = 0) -> list[str]:

@@ -30,7 +30,7 @@ from support.k8s.fake_cluster import (
     new_environment,
 )
 
-OLD, NEW, BROKEN = "faunadb:latest", "faunadb:new", "faunadb:broken"
+OLD, NEW, BROKEN = "faunadb:latest", "faunadb:new", "faunadb:crashing"
 HOUR_S = 3_600
 HEALTHY = {"Ready": "True", "Degraded": "False"}
 
@@ -143,8 +143,8 @@ def next_image(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) 
 
 @cache
 def _failed_change() -> ClusterEnvironment:
-    env = cluster(image={"tag": "broken"})
-    upgraded_operator(env, OLD).run(16)
+    env = cluster(image={"tag": "crashing"})
+    upgraded_operator(env, OLD).run(18)
     return env
 
 
@@ -170,7 +170,7 @@ def test_new_pods_keep_the_version_while_an_upgrade_is_pending(
     before = uids(env)
     del env.objects["Pod", f"{NAME}-2"]
 
-    upgraded_operator(env, next_image).run(15)
+    upgraded_operator(env, next_image).run(17)
 
     assert ("UpgradeNotRequested", [OLD] * 4) == (waits_for(env), images(env))
     assert {before[0], before[2]} < set(after := uids(env))
@@ -183,7 +183,7 @@ def test_new_pods_keep_the_version_while_an_upgrade_is_pending(
 @pytest.mark.slow
 def test_owner_can_roll_back_while_an_upgrade_is_pending(next_image: str) -> None:
     env = cluster(image={"tag": "trial"})
-    upgraded_operator(env, next_image).run(2)
+    upgraded_operator(env, next_image).run(4)
     _, *untouched = sorted(zip(images(env), uids(env), strict=True), reverse=True)
     assert [OLD, OLD, "faunadb:trial"] == sorted(images(env))
 
@@ -221,7 +221,7 @@ def test_upgrade_rolls_a_few_clusters_at_a_time_across_operator_restarts(limit: 
     envs = [cluster() for _ in range(3)]
 
     # Each new process reconciles the clusters in another order.
-    orders = itertools.islice(itertools.cycle((envs, envs[::-1])), 16)
+    orders = itertools.islice(itertools.cycle((envs, envs[::-1])), 17)
     peaks = [Operator(order, NEW, upgrades_max=limit).run(3) for order in orders]
 
     assert limit == max(peaks)
@@ -243,8 +243,8 @@ def test_new_rendering_is_staged_like_a_new_image(monkeypatch: pytest.MonkeyPatc
 @cache
 def _halted() -> tuple[ClusterEnvironment, ClusterEnvironment]:
     envs = cluster(), cluster()
-    envs[1].bad_tag = "none"
-    Operator(envs, BROKEN).run(16)
+    envs[1].crashing_tag = "none"
+    Operator(envs, BROKEN).run(18)
     return envs
 
 
@@ -338,8 +338,8 @@ def test_repairs_do_not_wait_for_the_window() -> None:
 
 
 def test_rollback_does_not_wait_for_the_window() -> None:
-    env = cluster(maintenanceWindow=window_in(6), image={"tag": "broken"})
-    Operator([env], OLD, hours=6).run(3)
+    env = cluster(maintenanceWindow=window_in(6), image={"tag": "crashing"})
+    Operator([env], OLD, hours=6).run(5)
     assert BROKEN in images(env)
 
     Operator([env], OLD, hours=9).run(15)

@@ -434,12 +434,18 @@ def image_changed(env: ClusterEnvironment) -> None:
     edit_spec(env, image={"tag": "next"})
 
 
-def image_broken(env: ClusterEnvironment) -> None:
+def image_missing(env: ClusterEnvironment) -> None:
     edit_spec(env, image={"tag": "broken"})
 
 
+def image_broken(env: ClusterEnvironment) -> None:
+    edit_spec(env, image={"tag": "crashing"})
+
+
 @pytest.mark.sampled(2)
-@pytest.mark.parametrize("change", [scaled, volume_lost, image_changed, image_broken])
+@pytest.mark.parametrize(
+    "change", [scaled, volume_lost, image_changed, image_missing, image_broken]
+)
 def test_operation_has_same_outcome_after_operator_crash_at_any_write(
     change: Callable[[ClusterEnvironment], None],
 ) -> None:
@@ -492,7 +498,7 @@ def test_broken_template_is_tried_on_one_member_and_rolled_back() -> None:
     env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
     before = len(env.log)
 
-    edit_spec(env, image={"tag": "broken"})
+    edit_spec(env, image={"tag": "crashing"})
     run(env)
 
     disruptions = [line for line in env.log[before:] if line.startswith("delete Pod")]
@@ -509,7 +515,7 @@ def test_broken_template_is_tried_on_one_member_and_rolled_back() -> None:
 @pytest.mark.parametrize("next_tag", ["latest", "next"])
 def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> None:
     env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
-    edit_spec(env, image={"tag": "broken"})
+    edit_spec(env, image={"tag": "crashing"})
     run(env)
 
     edit_spec(env, image={"tag": next_tag})
@@ -521,14 +527,14 @@ def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> 
 
 def test_failed_template_is_retried_by_a_restart() -> None:
     env = ready_cluster(updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"})
-    edit_spec(env, image={"tag": "broken"})
+    edit_spec(env, image={"tag": "crashing"})
     run(env)
-    env.bad_tag = ""
+    env.crashing_tag = ""
 
     edit_spec(env, restartRequestedAt="2026-01-01T00:00:00Z")
     run(env)
 
-    assert ["broken"] * 3 == images(env)
+    assert ["crashing"] * 3 == images(env)
 
 
 def test_single_member_is_rolled_back_without_a_leader() -> None:
@@ -536,7 +542,7 @@ def test_single_member_is_rolled_back_without_a_leader() -> None:
         replicas=1, updateStrategy={"minReadyDuration": "0s", "memberReadyTimeout": "0s"}
     )
 
-    edit_spec(env, image={"tag": "broken"})
+    edit_spec(env, image={"tag": "crashing"})
     run(env)
 
     assert ["latest"] == images(env)
@@ -548,7 +554,7 @@ def test_scaling_during_rollout_completes_both() -> None:
     env = ready_cluster()
     edit_spec(env, image={"tag": "next"})
     reconciler = new_reconciler(env)
-    for _ in range(4):
+    for _ in range(6):
         asyncio.run(reconciler.reconcile())
         env.run_kubelets()
 

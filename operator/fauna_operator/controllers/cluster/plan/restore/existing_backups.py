@@ -22,7 +22,7 @@ from fauna_operator.model.api.units import epoch
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.results.jobs import SearchResult
-from fauna_operator.render.customize import template_error
+from fauna_operator.render.customize import SUPERSEDED, supersedes, template_error
 from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import backup_check_job, spec_version
 
@@ -78,9 +78,11 @@ def check_store(view: View, *, role_only: bool) -> SearchResult | Outcome:
         return Outcome.stop(Reason.NOT_ALLOWED if forbidden else Reason.INVALID_POD_TEMPLATE, error)
     name = names.backup_check_job(desired, role_only=role_only)
     own = next((job for job in view.observed.jobs if job.name == name), None)
+    wanted = backup_check_job(view.images.workloads, _retry_s(view), role_only=role_only)
     if own is None:
-        created = Create(backup_check_job(desired, _retry_s(view), role_only=role_only))
-        return Outcome((created,), _checking(view, name).blocked)
+        return Outcome((Create(wanted),), _checking(view, name).blocked)
+    if supersedes(wanted, own.blocked_hash):
+        return _delete(view, own, SUPERSEDED)
     return _result(view, own, storage.location)
 
 

@@ -36,7 +36,16 @@ from fauna_operator.controllers.cluster.plan.role.standby import may_reseed
 from fauna_operator.controllers.cluster.plan.stores import await_bootstrap_source
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import new_volume_size
-from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity, Pvc
+from fauna_operator.model import (
+    Action,
+    Annotate,
+    Create,
+    Delete,
+    Desired,
+    Job,
+    PersistIdentity,
+    Pvc,
+)
 from fauna_operator.model.api.cluster.status import RestoreOrigin
 from fauna_operator.model.api.units import iso, seconds
 from fauna_operator.model.conditions import out_of
@@ -288,11 +297,7 @@ def _create_pvc(view: View, request: RestoreRequest) -> Outcome:
 def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Action | None]:
     """Return the existing Job, if any, and the action needed to get one for this PVC, if any."""
     job = next((job for job in view.observed.jobs if job.name == job_spec.name), None)
-    spec = view.desired.spec
-    if good := view.observed.inventory.templates.spec:  # the current image may be untested
-        templates = (good if "restore" in view.template_errors else spec).pod_templates
-        spec = msgspec.structs.replace(spec, image=good.image, pod_templates=templates)
-    wanted = restore_job(msgspec.structs.replace(view.desired, spec=spec), job_spec)
+    wanted = restore_job(_job_template(view, job_spec.owner), job_spec)
     if job is None:
         return None, Create(wanted)
     # A corrected spec repeats the restore of a new cluster, but never one that replaces data.
@@ -303,6 +308,17 @@ def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Actio
         why = "it targets a different PVC"
         return job, Delete("Job", job.name, job.uid, job.resource_version, why)
     return job, None
+
+
+def _job_template(view: View, request: RestoreRequest | None) -> Desired:
+    """Return the state for the Job, with the image of the member that will open its volume."""
+    image = view.desired.spec.image
+    if request is None or request.status.image != image.reference:
+        image = view.effective_desired.spec.image
+    spec = view.images.workloads.spec
+    good = view.images.previous if "restore" in view.template_errors else None
+    spec = msgspec.structs.replace(spec, image=image, pod_templates=(good or spec).pod_templates)
+    return msgspec.structs.replace(view.desired, spec=spec)
 
 
 def _job_error(job: Job) -> str:

@@ -24,6 +24,7 @@ from fauna_operator.model.enums import Reason
 from fauna_operator.model.problems import node_problem
 from fauna_operator.model.results.jobs import SearchResult
 from fauna_operator.render.backups import move_job
+from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.stores import uses_store
 
 UNREADABLE = "unreadable"  # the ID with which `faunadb` stands in for a damaged record of the role
@@ -172,15 +173,18 @@ def _marking_steps(
         left = (*(each for each in accepted.left if each != store), *new)
         return PersistIdentity(replace(view.identity, accepted=replace(accepted, left=left)))
 
+    wanted = move_job(view.images.workloads, view.identity, store.storage)
     if job is None:
         is_forbidden = view.policy.restrictions.store_error(store.storage)
         if is_forbidden or store.attempts >= MARK_ATTEMPTS_MAX:
             return (replacing(),)
         counted = replacing(replace(store, attempts=0 if is_in_use else store.attempts + 1))
-        return counted, Create(move_job(view.desired, view.identity, store.storage))
+        return counted, Create(wanted)
     if is_in_use:
         return (replacing(replace(store, attempts=0)),) if store.attempts else ()
     deletion = partial(Delete, "Job", job.name, job.uid, job.resource_version)
+    if supersedes(wanted, job.blocked_hash):
+        return deletion(SUPERSEDED), replacing(replace(store, attempts=0))
     if not store.attempts:
         return (deletion("an archiver may have removed its marker"),)
     return (deletion("it has ended"), replacing()) if job.state == "Complete" else ()

@@ -44,8 +44,11 @@ from fauna_operator.model import (
     Pvc,
     TemplateHistory,
 )
+from fauna_operator.model.api.cluster.status import merged
+from fauna_operator.model.api.common import as_json
 from fauna_operator.model.api.stores import BackupStore, S3Store
 from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
+from fauna_operator.model.images import ImageRecord, PodFields
 from fauna_operator.model.names import REPLACES
 from fauna_operator.model.nodes import NodeList
 from fauna_operator.model.observed import PromotionRecord, StandbyRecord
@@ -149,11 +152,17 @@ def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
         unready_s={f"p{member_id}": s for member_id, s in case.get("unready_s", {}).items()},
         since_leader_s=case.get("since_leader_s"),
         leaderless_s=case.get("leaderless_s", 0.0),
-        status=case.get("status", {}),
+        status=_status(case, desired),
         new_cluster_id=ID,
         replay_gap_s=case.get("replay_gap_s", 0.0),
         archived_index=case.get("archived_index", 0),
     )
+
+
+def _status(case: dict[str, Any], desired: Desired) -> Any:
+    """Return the status of a cluster in which the images of the spec are proven."""
+    images = as_json(ImageRecord(PodFields.of(desired.spec)))
+    return merged({"internal": {"images": images}}, case.get("status", {}))
 
 
 def _identity(given: Any) -> ClusterIdentity | None:
