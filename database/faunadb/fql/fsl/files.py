@@ -12,7 +12,7 @@ are equal.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -24,13 +24,12 @@ from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.fsl.to_definition import Fields, item_to_definition
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
-from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
 from faunadb.model.limits import NAME_CHARACTERS_MAX
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import STAGED_NAME, SystemCollection
 from faunadb.text import MESSAGE
 
 MAIN = "main.fsl"
@@ -134,7 +133,7 @@ def stored_files(rt: Runtime) -> Files:
     return {
         str(source.data["name"]): str(source.data["content"])
         for source in sources
-        if source.data["name"] != STAGED
+        if source.data["name"] != STAGED_NAME
     }
 
 
@@ -142,7 +141,9 @@ def source_document_ids(rt: Runtime) -> dict[str, int]:
     """Return the ID of the document that stores each file, by name."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     return {
-        str(source.data["name"]): source.id for source in sources if source.data["name"] != STAGED
+        str(source.data["name"]): source.id
+        for source in sources
+        if source.data["name"] != STAGED_NAME
     }
 
 
@@ -226,8 +227,11 @@ def _with_explicit_wildcard(fields: Fields) -> Fields:
     return fields if fields.get("fields") else {"wildcard": "Any", **fields}
 
 
-def check_file_names(files: Mapping[str, Any]) -> None:
-    """Raise `InvalidSchemaFiles` if a file name is invalid or there are too many files."""
+def check_file_names(files: Mapping[str, Any], existing: Container[str] = ()) -> None:
+    """Raise `InvalidSchemaFiles` if a file name is invalid or there are too many files.
+
+    A hidden file is accepted only if it is among the `existing` ones.
+    """
     for name in files:
         if len(name) > NAME_CHARACTERS_MAX:
             raise InvalidSchemaFiles(
@@ -240,6 +244,11 @@ def check_file_names(files: Mapping[str, Any]) -> None:
             raise InvalidSchemaFiles(
                 f"Invalid filename `{name}`. Use a relative path such as `shop/orders.fsl`, "
                 "without `.` or `..` as a folder, backslashes or control characters."
+            )
+        if "/." in f"/{name}" and name not in existing:
+            raise InvalidSchemaFiles(
+                f"Invalid filename `{name}`. Tools skip the files and folders whose names start "
+                "with a dot. Remove the dot."
             )
     if len(files) > FILES_MAX - (MAIN not in files):
         raise InvalidSchemaFiles(TOO_MANY_FILES)
