@@ -43,6 +43,8 @@ EXPIRY_INTERVAL_S = 3_600
 MOVE_RETRY_S = 3_600  # Kubernetes then removes a failed Job, and the operator creates the next
 ARCHIVE_CHECK_SHARE = 0.75  # of the timeout; the check ends before the Job's deadline fails it
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
+# A retry accepts the backup of an earlier attempt. An image of 0.5.0 would reject an option.
+ALLOW_EXISTING_ENV = {"name": "FAUNADB_ALLOW_EXISTING_BACKUP", "value": "true"}
 
 
 def parse_cluster(
@@ -99,6 +101,8 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         volumes.insert(0, {"name": "tls", "secret": tls})
         mounts.insert(0, {"name": "tls", "mountPath": TLS_DIR, "readOnly": True})
     pod = _store_pod(_recorded_settings(record), _recorded_storage(record), args, volumes, mounts)
+    if not record.inherited:
+        pod["containers"][0]["env"] = [ALLOW_EXISTING_ENV]
     pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
     assert record.started_at, "set by plan.record_start"
     return _job(
@@ -138,7 +142,6 @@ def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
         f"--verify={spec.verify.lower()}",
         f"--prefer={PREFER[spec.target]}",
         f"--scratch-dir={SCRATCH}",
-        "--allow-existing",  # A retry accepts the backup of an earlier attempt.
     ]
     if spec.bandwidth_limit:
         args.append(f"--bandwidth-mib-s={float(quantity(spec.bandwidth_limit) / 2**20):g}")

@@ -8,7 +8,7 @@ import pytest
 from fauna_operator.model.api.backup import Record
 from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.backups import Backup, SourceCluster
-from fauna_operator.render.backups import backup_job, delete_job
+from fauna_operator.render.backups import ALLOW_EXISTING_ENV, backup_job, delete_job
 from fauna_operator.render.scratch import RESERVED_VARIABLE
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import PERMANENT_CODE_ENV
@@ -64,7 +64,6 @@ def test_backup_job_arguments() -> None:
         "--verify=checksum",
         "--prefer=follower",
         "--scratch-dir=/scratch",
-        "--allow-existing",
         "--bandwidth-mib-s=20",
         "--store=s3://backups",
         "--credentials-dir=/etc/faunadb/store",
@@ -88,7 +87,8 @@ def test_jobs_meet_restricted_pod_security_standard(storage: dict[str, Any], ver
     assert {"drop": ["ALL"]} == container["securityContext"]["capabilities"]
     assert container["securityContext"]["readOnlyRootFilesystem"]
     variables = [each for each in container["env"] if each["name"] != RESERVED_VARIABLE]
-    assert [PERMANENT_CODE_ENV] == variables, "credentials are files"
+    expected = [ALLOW_EXISTING_ENV] * (verb == "backup") + [PERMANENT_CODE_ENV]
+    assert expected == variables, "credentials are files"
     mounted = {mount["name"] for mount in container["volumeMounts"]}
     assert mounted == {volume["name"] for volume in spec["volumes"]}
 

@@ -1,4 +1,4 @@
-encrypted: {archive: ca502d4313ca, backup: c3ecde01b1d2, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
+encrypted: {archive: ca502d4313ca, backup: d3897654da18, delete: 0d2d323b5dd8, inspect: a1485c007b3d,
   listing: a72b1d57994a, load: d40e31d83de3, restore: 7d72adb1c4ad, validate: daafa637beab}
 minimal:
   archive:
@@ -72,7 +72,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: c6725a1711e3}
+      annotations: {fauna.dev/may-overlap: 'true', fauna.dev/template-hash: e0161f33e939}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: backup}
       name: one-backup
@@ -116,8 +116,9 @@ minimal:
           - args: [backup, create, '--members=orders-1.orders-members.default.svc:8444,orders-2.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444',
               --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-e38ca4d2,
               --cluster-name=default/orders, --verify=checksum, --prefer=follower, --scratch-dir=/scratch,
-              --allow-existing, '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+              '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
             env:
+            - {name: FAUNADB_ALLOW_EXISTING_BACKUP, value: 'true'}
             - {name: FAUNADB_SCRATCH_RESERVED_BYTES, value: '134217728'}
             - {name: FAUNADB_PERMANENT_EXIT_CODE, value: '65'}
             image: faunadb:latest
@@ -509,9 +510,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 075d0d1fa80c, backup: b5c7dbfc1877, delete: aec590914d88, inspect: 12a1b4e2ba8b,
+scheduled: {archive: 075d0d1fa80c, backup: f49ed7a753aa, delete: aec590914d88, inspect: 12a1b4e2ba8b,
   listing: 47bf0e1776b4, load: 024e79395b2b, restore: 7b315460b9cf, validate: 8d7de0908fb9}
-templated: {archive: 0cb8903da997, backup: '149907513264', delete: 4f00abba3385, inspect: c25679e82985,
+templated: {archive: 0cb8903da997, backup: 13440ae61a50, delete: 4f00abba3385, inspect: c25679e82985,
   listing: 09bc72ad3d79, load: d4aca1874996, restore: 602a45a075cf, validate: fedaf5857ae6}
-volume: {archive: 595da3879180, backup: 76b9b90bfcd3, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
+volume: {archive: 595da3879180, backup: 9dc0a45456f4, delete: 02fb8ff83a11, inspect: a1485c007b3d, listing: ce9c5ed329cf,
   load: 47c00a17bbb6, restore: e1b11421d115, validate: 5718bd043ef8}
