@@ -96,13 +96,13 @@ def pod_template(spec: Spec, kind: str) -> Manifest:
         limit = max(str(cpu), JOB_CPU_MIN, key=quantity)
         container = {"name": CONTAINER, "resources": {"limits": {"cpu": limit}}}
         layers.insert(0, {"spec": {"containers": [container]}})
-    if kind != "member" and (scheduling := scheduling_fields(spec)):
+    if kind != "member" and (scheduling := _scheduling(spec)):
         layers.insert(0, {"spec": scheduling})
     template: Manifest = reduce(_merge, layers, {})
     return template
 
 
-def scheduling_fields(spec: Spec) -> Manifest:
+def _scheduling(spec: Spec) -> Manifest:
     """Return the pod fields of `spec.scheduling` that apply to every kind of pod.
 
     As part of the template, they are also recorded for the Job that deletes a backup.

@@ -11,13 +11,8 @@ from fauna_operator.model import Desired, Spec, names
 from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.images import COMPONENT, ImageRecord, with_reference
 from fauna_operator.model.objects import CONTAINER, Manifest, container_spec
-from fauna_operator.render.customize import (
-    KINDS,
-    PROBES,
-    customize,
-    pod_template,
-    scheduling_fields,
-)
+from fauna_operator.render.customize import KINDS, PROBES, customize, pod_template
+from fauna_operator.render.pods import SAFE_TO_EVICT, job_resources
 from fauna_operator.render.restrictions import pod_images
 from fauna_operator.render.workloads import PodSettings, command_pod, with_early_eviction
 
@@ -55,15 +50,14 @@ def with_proven_images(desired: Desired, status: ClusterStatus) -> Desired:
 def check_pod(desired: Desired, kind: str, images: set[str]) -> Manifest:
     """Return the pod that starts the members' program, and the sidecars of `kind` with `images`.
 
-    It has the template of that kind, so it pulls the images as those pods will.
+    It has the template of that kind, so it pulls the images as those pods will. It has the
+    resources of a backup Job, for which the quota and the limits of a namespace already allow.
     """
     spec = desired.spec
-    limits = {"memory": "256Mi"} | {k: v for k, v in spec.resources.limits.items() if k == "cpu"}
-    requests = {"cpu": "50m", "memory": "128Mi", "ephemeral-storage": "64Mi"}
     own = command_pod(
         PodSettings.of_members(spec),
         ["serve", "--help"],
-        resources={"requests": requests, "limits": limits},
+        resources=job_resources("backup"),
         volumes=[],
         mounts=[],
         grace_s=1,
@@ -72,7 +66,7 @@ def check_pod(desired: Desired, kind: str, images: set[str]) -> Manifest:
         "name": f"{desired.name}-{COMPONENT}-{kind}",
         "namespace": desired.namespace,
         "labels": names.labels(desired, component=COMPONENT),
-        "annotations": {names.IMAGE: spec.image.reference},
+        "annotations": {names.IMAGE: spec.image.reference, SAFE_TO_EVICT: "true"},
         "ownerReferences": [names.owner(desired, controller=True)],
     }
     pod: Manifest = {
@@ -81,7 +75,8 @@ def check_pod(desired: Desired, kind: str, images: set[str]) -> Manifest:
         "metadata": metadata,
         "spec": with_early_eviction(own),
     }
-    pod = customize(customize(pod, {"spec": scheduling_fields(spec)}), pod_template(spec, kind))
+    defaults = pod_template(replace(spec, pod_templates={}), "backup")  # the CPU limit and nodes
+    pod = customize(customize(pod, defaults), pod_template(spec, kind))
     program = container_spec(pod)
     report = {"command": ["python3", "-c", REPORT_LEVEL], "args": ["/dev/termination-log"]}
     sidecars = [

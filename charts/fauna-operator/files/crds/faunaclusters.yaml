@@ -249,8 +249,9 @@ spec:
                 default: 5
               image:
                 description: >-
-                  The container image of the members and of their backup Jobs. Changing it starts
-                  a rolling update.
+                  The container image of the members, the archiver, the replayer and the Jobs.
+                  A new image is first started once in a pod of its own. If it works and can
+                  read the data, a rolling update follows.
                 type: object
                 properties:
                   repository:

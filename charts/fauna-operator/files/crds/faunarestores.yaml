@@ -546,6 +546,12 @@ spec:
                   The location of the backup, as resolved when the restore was accepted.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              image:
+                description: >-
+                  The cluster's `spec.image`, if that is too old for its present data and the
+                  restore goes back to it. That image then validates and restores the backup,
+                  and the members start with it.
+                type: string
               targetIndex:
                 description: >-
                   The Raft index that was selected for `latest`. Every attempt restores this

@@ -105,6 +105,7 @@ RULES = (
     # Runs before `recover`, which starts the restore of a reseed only once that is Committing. It
     # also precedes the membership rules, so that a damaged standby can still be promoted.
     Rule("advance_role_changes", change.advance_role_changes),
+    Rule(IMAGE_RULE, rollout.check_images_for_job),  # `recover` waits for its Job
     Rule("recover", recovery.recover, progress_reason=Reason.RESTORING),
     Rule("ensure_secrets", resources.ensure_secrets),
     Rule("ensure_objects", resources.ensure_objects),

@@ -71,6 +71,12 @@ def check_images(view: View) -> Outcome:
     return Outcome(tuple(stop_checks(obsolete) or missing), blocked)
 
 
+def check_images_for_job(view: View) -> Outcome:
+    """Run the checks while a Job cannot start, because a new image may be its correction."""
+    is_blocked = any(job.blocked_hash for job in view.observed.jobs)
+    return Outcome(check_images(view).actions) if is_blocked else NOTHING
+
+
 def detect_failed_rollout(view: View) -> Outcome:
     """Record the desired template as failed if it was rejected or a member did not become Ready."""
     history = view.observed.inventory.templates

@@ -25,6 +25,7 @@ class Upgraded(RestoreEnvironment):
     """A cluster whose data has the highest level of the members that have opened it."""
 
     backup_level: int = 1
+    lost_image: str = ""  # a policy rejects the pod of a restore Job that has it
     levels: dict[int, int] = field(default_factory=dict)  # by incarnation
     job_images: dict[str, str] = field(default_factory=dict)
 
@@ -46,7 +47,13 @@ class Upgraded(RestoreEnvironment):
     def _run_job(self, job: Manifest) -> None:
         pod = job["spec"]["template"]
         self.job_images[job["metadata"]["name"]] = container_spec(pod)["image"]
-        if self.supported_level(pod) < self.backup_level:
+        if container_spec(pod)["image"] == self.lost_image and "validate" not in str(
+            job["metadata"]
+        ):
+            job["metadata"]["creationTimestamp"] = "2020-01-01T00:00:00Z"
+            event = {"kind": "Event", "metadata": {}, "reason": "FailedCreate", "note": "unsigned"}
+            self.objects["Event", job["metadata"]["uid"]] = event | {"regarding": job["metadata"]}
+        elif self.supported_level(pod) < self.backup_level:
             job["status"] = {"conditions": [{"type": "Failed", "status": "True"}]}
         else:
             super()._run_job(job)
@@ -120,6 +127,19 @@ def test_members_return_with_their_image_if_the_restore_fails() -> None:
 
     assert ({"back": "Failed"}, [NEW]) == (env.restores(), env.images())
     assert ("False", "ImageTooOld") == conditions(env)["Ready"]
+
+
+def test_restore_job_that_cannot_start_follows_a_corrected_image() -> None:
+    env = upgraded()
+    env.lost_image = NEW
+    env.request_restore(EXTERNAL, "back")
+    env.settle()
+    assert ({"back": "Restoring"}, []) == (env.restores(), env.images())
+
+    env.set_tag("level3")
+    env.settle()
+
+    assert ({"back": "Completed"}, ["faunadb:level3"]) == (env.restores(), env.images())
 
 
 def test_restore_under_a_wrong_image_uses_the_proven_one() -> None:

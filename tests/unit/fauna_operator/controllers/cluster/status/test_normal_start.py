@@ -122,7 +122,7 @@ def test_failed_restart_of_the_only_voter_is_an_outage() -> None:
     cluster = watch(1, delay=1)
     cluster.run({})
 
-    cluster.run({"image": {"tag": ClusterEnvironment.bad_tag}}, until="Unavailable")
+    cluster.run({"image": {"tag": ClusterEnvironment.crashing_tag}}, until="Unavailable")
 
     assert any(warning.startswith("QuorumLost") for warning in cluster.warnings)
 
