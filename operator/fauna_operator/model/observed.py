@@ -150,6 +150,7 @@ class Pvc(msgspec.Struct, frozen=True):
     delete_after: float = 0.0  # end of the quarantine; 0 keeps the PVC indefinitely
     volume_name: str = ""  # of its PersistentVolume; "" until it has one
     any_zone: bool = False  # the scheduler has found no node in the zones that were preferred
+    no_node_added: str = ""  # the template for which those zones had no node, even after a wait
     # The next two are read only while the member may need another node; see `observe/nodes.py`.
     affinity: NodeAffinity | None = None  # of its volume; None if unknown
     nodes: tuple[str, ...] | None = None  # that a local volume is pinned to; otherwise None

@@ -1,7 +1,7 @@
 """The fake cluster with nodes in zones, a scheduler, volumes of four kinds and a virtual clock.
 
 The scheduler is hostile. Among the feasible nodes it prefers the zone with the most members, as
-the scores of a real one may.
+the scores of a real one may. An `Autoscaler` can add nodes for pending pods.
 """
 
 import asyncio
@@ -58,6 +58,27 @@ def zoned_node(name: str, zone: str, pool: str = "old", cpu: str = "4") -> Manif
 
 
 @dataclass
+class Autoscaler:
+    """A source of one node for each pending pod, in any zone that its hard constraints admit."""
+
+    pool: str = "old"
+    zones: str = "abc"
+    boot_s: float = 90.0
+    booting: list[tuple[float, Manifest]] = field(default_factory=list)  # with the time when Ready
+
+    def run(self, env: ZonedEnvironment, pending: list[Manifest]) -> None:
+        promised = [node for _, node in self.booting]
+        for pod in pending:
+            zones = env.rng.sample(self.zones, len(self.zones))
+            options = [zoned_node(f"{zone}{env._next_id()}", zone, self.pool) for zone in zones]
+            node = next((n for n in (*promised, *options) if n in env.feasible(pod, n)), None)
+            if node in promised:
+                promised.remove(node)
+            elif node is not None:
+                self.booting.append((env.seconds + self.boot_s, node))
+
+
+@dataclass
 class ZonedEnvironment(ClusterEnvironment):
     """An environment that records what its clients and its administrator would notice."""
 
@@ -73,6 +94,7 @@ class ZonedEnvironment(ClusterEnvironment):
     tolerance_min: int = 99  # of the writes so far; -1 if one of them has stopped the cluster
     transfers: int = 0
     is_hostile: bool = True  # Otherwise, the scheduler prefers the zone with the fewest members.
+    autoscaler: Autoscaler | None = None
 
     # -- Observations --------------------------------------------------------------------------
 
@@ -184,6 +206,8 @@ class ZonedEnvironment(ClusterEnvironment):
             self.run_kubelets()
             if len(self.log) > writes:
                 written_at_s = self.seconds
+            elif self.autoscaler and self.autoscaler.booting:
+                written_at_s = self.seconds = self.seconds + IDLE_STEP_S
             elif self.seconds - written_at_s >= quiet_s:
                 return
             else:
@@ -252,9 +276,14 @@ class ZonedEnvironment(ClusterEnvironment):
         super()._check_and_propose()
 
     def run_kubelets(self) -> None:
+        booting = self.autoscaler.booting if self.autoscaler else []
+        while booting and booting[0][0] <= self.seconds:
+            self.put(booting.pop(0)[1])
         waiting = [pod for pod in self.of_kind("Pod") if not pod["spec"].get("nodeName")]
         self.rng.shuffle(waiting)
         pending = [pod for pod in waiting if not self._schedule(pod)]
+        if self.autoscaler:
+            self.autoscaler.run(self, pending)
         stranded = [("Pod", pod["metadata"]["name"]) for pod in self.stranded_pods()]
         frozen = {key: self.objects.pop(key) for key in stranded}
         with self._unscheduled(pending):
@@ -264,19 +293,26 @@ class ZonedEnvironment(ClusterEnvironment):
             if "volumeName" not in claim["spec"]:
                 claim["status"] = {"phase": "Pending"}
 
+    def feasible(self, pod: Manifest, *future_nodes: Manifest) -> list[Manifest]:
+        claim = self.objects[PVC, f"data-{pod['metadata']['name']}"]["spec"]
+        volume = self.objects.get(("PersistentVolume", claim.get("volumeName", "")))
+        nodes = [*self.of_kind("Node"), *future_nodes]
+        feasible = feasible_nodes(pod, volume, nodes, self._scheduled_pods())
+        return [each for each in feasible if each["metadata"]["name"] not in self.full_nodes]
+
+    def _scheduled_pods(self) -> list[Manifest]:
+        pods = self.of_kind("Pod")
+        return [each for each in pods if ("Node", each["spec"].get("nodeName")) in self.objects]
+
     def _schedule(self, pod: Manifest) -> bool:
         claim = self.objects[PVC, f"data-{pod['metadata']['name']}"]["spec"]
         volume = self.objects.get(("PersistentVolume", claim.get("volumeName", "")))
-        nodes = self.of_kind("Node")
-        running = [each for each in self.of_kind("Pod") if each["spec"].get("nodeName")]
-        feasible = feasible_nodes(pod, volume, nodes, running)
-        feasible = [each for each in feasible if each["metadata"]["name"] not in self.full_nodes]
-        if not feasible:
+        if not (feasible := self.feasible(pod)):
             if volume is not None:
                 self.stuck.add(int(pod["metadata"]["labels"][names.MEMBER_ID]))
             return False
-        labels = {each["metadata"]["name"]: each["metadata"]["labels"] for each in nodes}
-        crowding = Counter(labels[each["spec"]["nodeName"]].get(ZONE) for each in running)
+        used = (self.objects["Node", each["spec"]["nodeName"]] for each in self._scheduled_pods())
+        crowding = Counter(each["metadata"]["labels"].get(ZONE) for each in used)
         self.rng.shuffle(feasible)
         best = max if self.is_hostile else min
         chosen = best(feasible, key=lambda each: crowding[each["metadata"]["labels"].get(ZONE)])

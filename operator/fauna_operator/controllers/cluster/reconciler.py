@@ -50,6 +50,7 @@ from fauna_operator.controllers.cluster.observe.template_check import TemplateCh
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.plan.independence import has_independent_actions
+from fauna_operator.controllers.cluster.plan.zones import TERMINATION_S_MAX
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
 from fauna_operator.errors import (
@@ -457,10 +458,11 @@ class ClusterReconciler(Reconciler):
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
         is_waiting = (decision.waiting or unready) and not decision.awaits_scheduler
-        if desired.spec.scheduling.zone_spread == "Preferred":  # it soon gives up a full zone
-            is_waiting |= (
-                any(p.unschedulable and p.avoided_zones for p in observed.inventory.pods)
-                and not desired.spec.paused
+        if desired.spec.scheduling.zone_spread == "Preferred" and not desired.spec.paused:
+            is_waiting |= any(  # A repair soon gives up a full zone.
+                pod.unschedulable and pod.avoided_zones
+                for pod in observed.inventory.pods
+                if observed.unready_s.get(pod.uid, 0.0) <= TERMINATION_S_MAX
             )
         if is_waiting or observed.is_changing_role or unconfirmed_members(observed):
             return WAITING_S

@@ -6,13 +6,13 @@ from fauna_operator.controllers.cluster.observe.timers import GAP_S_MAX, Timers
 from fauna_operator.controllers.cluster.plan import RULES, Rule, plan
 from fauna_operator.controllers.cluster.plan.resources import report_server_secret
 from fauna_operator.controllers.cluster.plan.view import View
+from fauna_operator.controllers.cluster.plan.zones import AUTOSCALER_S_MAX
 from fauna_operator.controllers.cluster.status.status import status
 from fauna_operator.controllers.cluster.status.topology import leader_finding, topology_findings
 from fauna_operator.model import Action, ClusterIdentity, Desired, Observed, Plan
 from fauna_operator.model.api.units import epoch, seconds
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason
-from fauna_operator.model.observed import NODE_GONE_S_MAX
 from fauna_operator.policy import OperatorPolicy
 
 STEP_S = GAP_S_MAX - 5  # the virtual time that passes when a plan has no actions
@@ -45,7 +45,7 @@ def predict(
     timers = Timers()
     problems, notes = _begin(world, desired)
     actions: list[Action] = []
-    idle_s_max = seconds(desired.spec.update_strategy.min_ready_duration) + 2 * NODE_GONE_S_MAX
+    idle_s_max = seconds(desired.spec.update_strategy.min_ready_duration) + AUTOSCALER_S_MAX
     elapsed_s = idle_s = 0.0
     available = find_condition(world.status, ConditionType.AVAILABLE).get("reason")
     if "recovery" in world.status or available in (Reason.NO_LEADER, Reason.UNOBSERVED):

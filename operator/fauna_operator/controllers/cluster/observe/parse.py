@@ -161,6 +161,7 @@ def pvc(item: Object) -> Pvc:
         delete_after=_timestamp(annotation(item, names.DELETE_AFTER)),
         volume_name=item["spec"].get("volumeName", ""),
         any_zone=annotation(item, names.ANY_ZONE) == "true",
+        no_node_added=annotation(item, names.NO_NODE_ADDED),
     )
 
 

@@ -53,8 +53,10 @@ def bootstrap(view: View) -> Outcome:
     member_id = identity.bootstrap_member_id
     if member_id not in view.observed.responses:
         why = view.observed.query_errors.get(member_id, "it has no pod yet")
-        outcome = Outcome.stop(Reason.BOOTSTRAPPING, f"waiting for member {member_id}: {why}")
-        return outcome.until_scheduled(view.observed.pod(member_id))
+        pod, reason = view.observed.pod(member_id), Reason.BOOTSTRAPPING
+        if pod and pod.avoided_zones and (for_zone := zones.explain_pending(view, member_id)):
+            reason, why = Reason.UNSCHEDULABLE, for_zone
+        return Outcome.stop(reason, f"waiting for member {member_id}: {why}").until_scheduled(pod)
     return Outcome((InitializeCluster(member_id, identity.cluster_id, identity.incarnation),))
 
 

@@ -17,8 +17,6 @@ from fauna_operator.controllers.cluster.plan.replacement import drained_member
 from fauna_operator.controllers.cluster.plan.scheduling import unschedulable_reason
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 
-UNSCHEDULABLE_S_MAX = 300.0  # long enough for an autoscaler to add a node
-
 
 def replace_on_drain(view: View) -> Outcome:
     """Add a successor if nothing stands in the way, or remove one that cannot be scheduled."""
@@ -26,8 +24,11 @@ def replace_on_drain(view: View) -> Outcome:
         return NOTHING
     if view.successor is None:
         return NOTHING if obstacle(view) else membership.add_member(view)
-    pvc = view.observed.pvc(view.successor.id)
-    is_overdue = pvc is not None and view.now - pvc.created > UNSCHEDULABLE_S_MAX
+    pvc, pod = view.observed.pvc(view.successor.id), view.observed.pod(view.successor.id)
+    # It waits once for a preferred zone, and once for any zone.
+    prefers_zone = bool(pod and pod.avoided_zones) and not view.placement.is_spread_required
+    waits = 2 if prefers_zone or zones.has_given_up(view, view.successor.id) else 1
+    is_overdue = pvc is not None and view.now - pvc.created > waits * zones.AUTOSCALER_S_MAX
     if is_overdue and unschedulable_reason(view, view.successor.id):
         removal = membership.change(view, "remove", view.successor.id, cause="unschedulable")
         return Outcome((removal,))
@@ -50,9 +51,17 @@ def obstacle(view: View) -> str:
 
 
 def _node_obstacle(view: View, outgoing: int) -> str:
+    """A pending successor asks an autoscaler for a node. If none came, ask once more after an hour.
+
+    The last attempt of the day is kept for a node that exists.
+    """
     placement = view.placement
+    ages_s = _abandoned_ages_s(view)
+    is_last = len(ages_s) == membership.ATTEMPTS_PER_DAY_MAX - 1
+    if not is_last and all(age_s >= membership.HOUR_S for age_s in ages_s):
+        return ""
     if not placement.nodes_for(NEW_MEMBER):
-        return "no other node is eligible for a new member"
+        return "no other node is eligible for a new member, and no autoscaler has added one"
     is_restricted = outgoing in roster.voter_ids(view) and placement.is_spread_required
     if is_restricted and not placement.nodes_for(NEW_MEMBER, full := zones.full_zones(view)):
         return (
@@ -73,14 +82,19 @@ def _health_obstacle(view: View) -> str:
     return ""
 
 
-def _rate_obstacle(view: View) -> str:
+def _abandoned_ages_s(view: View) -> list[float]:
+    """Return the time since the creation of each abandoned successor of the last 24 hours."""
     pvcs = view.observed.inventory.pvcs
-    unscheduled = removals.unscheduled_successors(view.observed)
-    abandoned = unscheduled | {
+    abandoned = removals.unscheduled_successors(view.observed) | {
         p.member_id: p.created for p in pvcs if p.is_for_drain and p.quarantined and not p.nonce
     }
-    count = sum(view.now - created < removals.DAY_S for created in abandoned.values())
-    if count >= membership.ATTEMPTS_PER_DAY_MAX:
+    return [age_s for each in abandoned.values() if (age_s := view.now - each) < removals.DAY_S]
+
+
+def _rate_obstacle(view: View) -> str:
+    if (count := len(_abandoned_ages_s(view))) >= membership.ATTEMPTS_PER_DAY_MAX:
         return f"{count} successors were abandoned in the last 24 hours"
+    pvcs = view.observed.inventory.pvcs
+    unscheduled = removals.unscheduled_successors(view.observed)
     began = unscheduled | {p.member_id: p.created for p in pvcs if p.replaces or p.is_for_drain}
     return membership.rate_limit_blocker(view, began.values())

@@ -56,6 +56,7 @@ from fauna_operator.model.names import (
     ANY_ZONE,
     DELETE_AFTER,
     DIVERGED,
+    NO_NODE_ADDED,
     NONCE,
     QUARANTINED,
     ROLE,
@@ -454,12 +455,14 @@ def mark_volumes(view: View) -> Outcome:
             nonces[peer.id] = progress.nonce
     for pvc in view.observed.inventory.pvcs:
         nonce = nonces.get(pvc.member_id)
+        is_placed = pvc.member_id in staying and view.healthy(pvc.member_id)
         if nonce and not pvc.nonce and not pvc.deleting:
             actions.append(_annotate(pvc, annotations={NONCE: nonce}, why="nonce"))
         elif _has_diverged(view, pvc.member_id) and not pvc.diverged and not pvc.deleting:
             actions.append(_annotate(pvc, annotations={DIVERGED: "true"}, why="diverged"))
-        elif pvc.any_zone and pvc.member_id in staying and view.healthy(pvc.member_id):
-            actions.append(_annotate(pvc, annotations={ANY_ZONE: None}, why="placed"))
+        elif is_placed and (pvc.any_zone or pvc.no_node_added):
+            cleared = dict.fromkeys((ANY_ZONE, NO_NODE_ADDED))
+            actions.append(_annotate(pvc, annotations=cleared, why="placed"))
     return Outcome(tuple(actions))
 
 

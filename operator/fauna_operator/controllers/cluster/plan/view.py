@@ -249,9 +249,10 @@ class View:
         voters = [p.id for p in self.configuration.voters] if self.observed.leader else []
         avoided = set[str]()
         is_free = pod.member_id in voters and placement.can_change_zone(pod.member_id)
-        if is_free and placement.is_spread_required:
+        if is_free and placement.has_three_zones:
             avoided = placement.full_zones(set(voters) - {pod.member_id})
-        if placement.suits_own_node(pod.member_id, avoided):
+        is_required = is_free and placement.is_spread_required
+        if placement.suits_own_node(pod.member_id, avoided if is_required else ()):
             return True
         # The promotion of its successor must not change the answer.
         is_only = pod.member_id in voters and 1 in (len(voters), self.desired.spec.voters)

@@ -4,21 +4,25 @@ The scheduler's own constraint counts pods, among them read replicas and the mem
 to leave. The operator therefore rules out the full zones for the pod of each future voter, and
 checks the zone of a learner again before it promotes it.
 
-With `zoneSpread: Preferred`, a zone is ruled out only while another one has room. If the scheduler
-finds none, the member's PVC is annotated and its pod is created again without the restriction.
+With `zoneSpread: Preferred`, the restriction ends if the scheduler finds no node: the member's PVC
+is annotated, and its pod is created again. A planned operation first gives an autoscaler
+`AUTOSCALER_S_MAX` to add a node. A repair rules a zone out only while another one has room.
 """
 
 from collections import Counter
 
+from fauna_operator.controllers.cluster.drains import NODE_DRAIN
 from fauna_operator.controllers.cluster.placement import NEW_MEMBER
 from fauna_operator.controllers.cluster.plan import roster
 from fauna_operator.controllers.cluster.plan.member_loss import lost_voters
+from fauna_operator.controllers.cluster.plan.scheduling import is_new
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod
-from fauna_operator.model.names import ANY_ZONE
+from fauna_operator.model.names import ANY_ZONE, NO_NODE_ADDED
 
 NO_ROOM_S_MIN = 5.0  # The scheduler's first verdict can precede its knowledge of the PVC.
 TERMINATION_S_MAX = 60.0  # the wait for the node of a member that is stopping
+AUTOSCALER_S_MAX = 300.0  # long enough for an autoscaler to add a node
 
 
 def avoided_zones(view: View) -> dict[int, tuple[str, ...]]:
@@ -44,10 +48,30 @@ def avoided_zones(view: View) -> dict[int, tuple[str, ...]]:
     for position, member_id in enumerate(unplaced):
         own = places[position :: len(unplaced)]
         zones = {*placement.all_zones, *counts} - {zone for _, _, zone in own}
-        has_room = not has_given_up(view, member_id) and placement.nodes_for(member_id, zones)
-        if has_room or placement.is_spread_required:
+        has_room = not _found_no_room(view, member_id) and placement.nodes_for(member_id, zones)
+        if has_room or placement.is_spread_required or _awaits_autoscaler(view, member_id):
             avoided[member_id] = tuple(sorted(zones))
     return avoided
+
+
+def _awaits_autoscaler(view: View, member_id: int) -> bool:
+    """Return whether a member keeps to its zones although none of them has room yet."""
+    return is_new(view, member_id) and not has_given_up(view, member_id) and _is_planned(view)
+
+
+def _is_planned(view: View) -> bool:
+    """Return False while new voters are needed for a restore, or in place of a failed voter."""
+    leader = view.observed.leader
+    if view.identity.restore_origin is not None and not (leader and leader.open):
+        return False
+    if leader is None:
+        return not view.identity.bootstrapped
+    lost = {peer.id for peer, _ in lost_voters(view)}
+    leaving = set(roster.voter_ids(view)).difference(roster.staying_voters(view))
+    return all(
+        view.replacements.get(each) == NODE_DRAIN or (view.healthy(each) and each not in lost)
+        for each in leaving
+    )
 
 
 def _future_voters(view: View) -> tuple[list[int], list[int]]:
@@ -125,6 +149,12 @@ def lacks_voter(view: View) -> bool:
 def has_given_up(view: View, member_id: int) -> bool:
     """Return whether the scheduler has found no node for a member outside the full zones."""
     pvc = view.observed.pvc(member_id)
+    return pvc is not None and (pvc.any_zone or pvc.no_node_added == view.target_hash)
+
+
+def _found_no_room(view: View, member_id: int) -> bool:
+    """Return whether the scheduler has rejected nodes that `Placement` admits for a member."""
+    pvc = view.observed.pvc(member_id)
     return pvc is not None and pvc.any_zone
 
 
@@ -133,9 +163,10 @@ def _can_use_other_zone(view: View) -> bool:
     placement = view.placement
     if placement.is_spread_required:
         return True
-    if any(has_given_up(view, each) for each in view.member_ids):
+    if any(_found_no_room(view, each) for each in view.member_ids):
         return False
-    return bool(placement.nodes_for(NEW_MEMBER, full_zones(view)))
+    may_wait = _is_planned(view) and not any(has_given_up(view, each) for each in view.member_ids)
+    return may_wait or bool(placement.nodes_for(NEW_MEMBER, full_zones(view)))
 
 
 def redirect_pending_pods(view: View) -> Outcome:
@@ -153,7 +184,10 @@ def redirect_pending_pods(view: View) -> Outcome:
             actions.append(Delete("Pod", pod.name, pod.uid, pod.resource_version, why))
         elif not view.placement.is_spread_required and _has_waited(view, pod):
             target = ("PersistentVolumeClaim", pvc.name, pvc.uid, pvc.resource_version)
-            actions.append(Annotate(*target, {ANY_ZONE: "true"}, why="no room in other zones"))
+            # If no node was in sight, one that appears later makes the zone binding again.
+            has_nodes = view.placement.nodes_for(pod.member_id, avoided[pod.member_id])
+            evidence = {ANY_ZONE: "true"} if has_nodes else {NO_NODE_ADDED: view.target_hash}
+            actions.append(Annotate(*target, {**evidence}, why="no room in other zones"))
     return Outcome(tuple(actions)) if actions else NOTHING
 
 
@@ -161,6 +195,8 @@ def _has_waited(view: View, pod: Pod) -> bool:
     stopping = (each for each in view.observed.inventory.pods if each.deleting)
     frees_node = any(each.node and view.observed.node_is_ready(each) for each in stopping)
     limit_s = TERMINATION_S_MAX if frees_node else NO_ROOM_S_MIN
+    if _awaits_autoscaler(view, pod.member_id):
+        limit_s = AUTOSCALER_S_MAX
     return view.observed.unready_s.get(pod.uid, 0.0) >= limit_s
 
 
@@ -169,10 +205,16 @@ def explain_pending(view: View, member_id: int) -> str:
     pod = view.observed.pod(member_id)
     if pod is None or not pod.unschedulable:
         return ""
-    avoided = pod.avoided_zones if view.placement.is_spread_required else ()
+    is_required = view.placement.is_spread_required
+    avoided = pod.avoided_zones if is_required or _awaits_autoscaler(view, member_id) else ()
     shortage = view.placement.shortage(member_id, avoided)
     clauses = [f"no node fits, because {shortage}"] if shortage else []
-    if avoided:
+    if avoided and not is_required:
+        clauses.append(
+            f"it waits up to {AUTOSCALER_S_MAX / 60:.0f} minutes for a node outside "
+            f"{' and '.join(avoided)}, which an autoscaler can add, and then accepts any zone"
+        )
+    elif avoided:
         fits_full_zone = not view.placement.shortage(member_id)
         alternative = " or set spec.scheduling.zoneSpread to Preferred" if fits_full_zone else ""
         clauses.append(

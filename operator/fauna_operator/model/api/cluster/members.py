@@ -148,12 +148,13 @@ class Scheduling(msgspec.Struct, frozen=True, rename="camel"):
 
     node_anti_affinity: Annotated[str, OneOf("Required", "Preferred")] = "Required"
     """`Required` never places two members on one node. `Preferred` allows it when there are too few
-    nodes. With `Required`, keep one spare node so that a failed member can be replaced."""
+    nodes. With `Required`, a replacement needs one more node, which a node autoscaler can add."""
 
     zone_spread: Annotated[str, OneOf("Required", "Preferred", "None")] = "Preferred"
     """Whether the voters must, should or need not be spread so that no zone holds a majority of
-    them. If three zones exist but only a full one has room for a new voter, `Required` waits, and
-    `Preferred` uses that zone."""
+    them. If three zones exist but only a full one has room for a new voter, `Required` waits.
+    `Preferred` uses that zone: within seconds for a repair, and otherwise after five minutes, in
+    which a node autoscaler can add a node."""
 
     zone_key: Annotated[
         str,
@@ -379,8 +380,8 @@ class ReplaceOnDrain(msgspec.Struct, frozen=True):
     enabled: bool = False
     """Replace a member whose node is cordoned or is being drained by an autoscaler, if the member
     has a local volume or is the only voter. The new member joins first. This requires
-    `selfHealing.enabled`, a healthy cluster and an eligible node. If false, the operator only
-    reports the member."""
+    `selfHealing.enabled`, a healthy cluster, and a free node or a node autoscaler. If false, the
+    operator only reports the member."""
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):

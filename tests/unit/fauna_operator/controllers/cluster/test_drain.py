@@ -138,6 +138,8 @@ def test_status_explains_why_a_replacement_does_not_begin() -> None:
     }
 
     run(env)
+    age_volumes(env, 6)
+    run(env)
 
     assert ("False", "DrainBlocked") == conditions(env)["Degraded"]
     assert "because no other node is eligible" in degraded_message(env)

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from fauna_operator.controllers.cluster.plan.zones import AUTOSCALER_S_MAX
 from fauna_operator.errors import Refused
 from fauna_operator.model import Node, names
 from support.effort import sample, seeds
@@ -508,7 +509,7 @@ def test_volume_of_a_csi_driver_is_local_unless_it_belongs_to_a_zone(
     else:
         env.delete_node(env.node_of(2))
 
-    env.settle(LOSS_S)
+    env.settle(AUTOSCALER_S_MAX + 10 if is_replaced and healing else LOSS_S)
 
     assert is_replaced == (2 not in env.voters)
 

@@ -69,68 +69,83 @@
   nodes: [true, true, {cordoned: true}, true, false, false, false, false, false]
   voters: [1, 2, 3]
   drain_obstacle: more than half of the nodes are NotReady
-- name: cordoned spare node is not eligible
+- name: successor asks an autoscaler for a node
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}}
   pvcs: *local
+  pods: *running
+  nodes: [false, true, {cordoned: true}, true]
+  voters: [1, 2, 3]
+  identity: {nextMemberID: 5}
+  rule: replace_on_drain
+  actions: [add_learner member 4 (if configuration is 1/6/987)]
+# In the cases with `tried`, a recent successor has found no node.
+- name: cordoned spare node is not eligible
+  spec: {selfHealing: {replaceOnDrain: {enabled: true}}}
+  pvcs: &tried [1, {member_id: 2, nodes: ["2"]}, 3, {member_id: 4, nonce: "", is_for_drain: true, quarantined: true, created: 300}]
   pods: *running
   nodes: [{cordoned: true}, true, {cordoned: true}, true]
   voters: [1, 2, 3]
-  drain_obstacle: no other node is eligible for a new member
+  identity: {nextMemberID: 6}
+  drain_obstacle: no other node is eligible for a new member, and no autoscaler has added one
 - name: spare node that is NotReady is not eligible
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: [false, true, {cordoned: true}, true]
   voters: [1, 2, 3]
-  drain_obstacle: no other node is eligible for a new member
+  identity: {nextMemberID: 6}
+  drain_obstacle: no other node is eligible for a new member, and no autoscaler has added one
 - name: tainted spare node is not eligible
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: &tainted [{taints: [{key: dedicated, value: db, effect: NoSchedule}]}, true, {cordoned: true}, true]
   voters: [1, 2, 3]
-  drain_obstacle: no other node is eligible for a new member
+  identity: {nextMemberID: 6}
+  drain_obstacle: no other node is eligible for a new member, and no autoscaler has added one
 - name: tolerated spare node is eligible
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}, scheduling: {tolerations: [{key: dedicated, value: db}]}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: *tainted
   voters: [1, 2, 3]
-  identity: {nextMemberID: 5}
+  identity: {nextMemberID: 6}
   rule: replace_on_drain
-  actions: [add_learner member 4 (if configuration is 1/6/987)]
+  actions: [add_learner member 5 (if configuration is 1/6/987)]
 - name: spare node outside the selector is not eligible
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}, scheduling: {nodeSelector: {pool: db}}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: *cordoned
   voters: [1, 2, 3]
-  drain_obstacle: no other node is eligible for a new member
+  identity: {nextMemberID: 6}
+  drain_obstacle: no other node is eligible for a new member, and no autoscaler has added one
 - name: spare node outside the affinity is not eligible
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}, podTemplates: {member: {spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [db]}]}]}}}}}}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: *cordoned
   voters: [1, 2, 3]
-  drain_obstacle: no other node is eligible for a new member
+  identity: {nextMemberID: 6}
+  drain_obstacle: no other node is eligible for a new member, and no autoscaler has added one
 - name: spare node within the affinity is eligible
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}, podTemplates: {member: {spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [db]}]}]}}}}}}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: [{labels: {pool: db}}, true, {cordoned: true}, true]
   voters: [1, 2, 3]
-  identity: {nextMemberID: 5}
+  identity: {nextMemberID: 6}
   rule: replace_on_drain
-  actions: [add_learner member 4 (if configuration is 1/6/987)]
+  actions: [add_learner member 5 (if configuration is 1/6/987)]
 - name: node of another member is eligible if members may share one
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}, scheduling: {nodeAntiAffinity: Preferred}}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: [false, true, {cordoned: true}, true]
   voters: [1, 2, 3]
-  identity: {nextMemberID: 5}
+  identity: {nextMemberID: 6}
   rule: replace_on_drain
-  actions: [add_learner member 4 (if configuration is 1/6/987)]
+  actions: [add_learner member 5 (if configuration is 1/6/987)]
 - name: drains and losses count towards the limit of drains
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}}
   pvcs: [{member_id: 1, replaces: 9, created: 900}, {member_id: 2, nodes: ["2"]}, {member_id: 3, is_for_drain: true, created: 900}]
@@ -235,10 +250,10 @@
   actions: [remove member 2 (if configuration is 1/6/987)]
 - name: requested replacement does not wait for a drain that cannot begin
   spec: {selfHealing: {replaceOnDrain: {enabled: true}}, replaceMembers: [3]}
-  pvcs: *local
+  pvcs: *tried
   pods: *running
   nodes: [false, true, {cordoned: true}, true]
   voters: [1, 2, 3]
-  identity: {nextMemberID: 5}
+  identity: {nextMemberID: 6}
   rule: replace_members
-  actions: [add_learner member 4 (if configuration is 1/6/987)]
+  actions: [add_learner member 5 (if configuration is 1/6/987)]
