@@ -971,7 +971,8 @@ spec:
                       immediate:
                         description: >-
                           Skip `publishPeriod` in a requested rotation, as after a leak of the
-                          CA's key. Clients fail until they load the new CA. Automatic rotations
+                          CA's key. Such a request also replaces a CA whose Secret is missing
+                          or damaged. Clients fail until they load the new CA. Automatic rotations
                           ignore this field.
                         type: boolean
                         default: false

@@ -22,6 +22,7 @@ rbac:
   nodes: true
   userRoles: true
   aggregateClusterRoles: false
+  leaseReaders: ["system:authenticated"]
 admissionPolicies:
   enabled: true
   protectClusters: true

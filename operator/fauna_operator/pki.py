@@ -32,6 +32,11 @@ from fauna_operator.model import Authorities, Certificate, RotateCa
 from fauna_operator.model.certificates import DROPPING, REISSUING, TRUSTING
 
 CA_VALIDITY_DAYS = 3650
+# The entries of the CA Secret besides the signer's certificate and key.
+ROTATION_ENTRIES = (
+    *("phase", "request", "requested", "published-at"),
+    *("next.crt", "next.key", "previous.crt"),
+)
 CERTIFICATE_VALIDITY_DAYS = 90
 BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
 PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC )?PRIVATE KEY-----([^-]{1,16384})-----END ")
@@ -133,9 +138,11 @@ def bundle(ca_secret: Mapping[str, bytes]) -> bytes:
 
 
 def authorities(ca_secret: Mapping[str, bytes], resource_version: str = "") -> Authorities | None:
-    """Parse the data of the CA Secret. Returns None if it holds no readable CA."""
+    """Parse the data of the CA Secret. Returns None if it is damaged, or cannot sign."""
     try:
-        current = x509.load_pem_x509_certificate(signer(ca_secret).certificate)
+        current = _signing_certificate(signer(ca_secret))
+        if ca_secret.get("phase") == TRUSTING.encode():
+            _signing_certificate(KeyPair(ca_secret["next.crt"], ca_secret["next.key"]))
         return Authorities(
             signer=_fingerprint(current),
             not_after=current.not_valid_after_utc.timestamp(),
@@ -147,8 +154,19 @@ def authorities(ca_secret: Mapping[str, bytes], resource_version: str = "") -> A
             published_at=float(ca_secret.get("published-at", 0)),
             resource_version=resource_version,
         )
-    except KeyError, ValueError:
+    except KeyError, ValueError, TypeError, UnsupportedAlgorithm:
         return None
+
+
+def _signing_certificate(ca: KeyPair) -> x509.Certificate:
+    """Parse the certificate of a CA. Raises `ValueError` unless `issue` can use its key."""
+    certificate, key = x509.load_pem_x509_certificate(ca.certificate), _load_key(ca.key)
+    is_usable = isinstance(key, ec.EllipticCurvePrivateKey)
+    if not is_usable or _has_costly_key(certificate.tbs_certificate_bytes):
+        raise ValueError("the CA has no elliptic curve key")
+    if certificate.public_key() != key.public_key():
+        raise ValueError("the key of the CA does not match its certificate")
+    return certificate
 
 
 def rotation_changes(

@@ -129,21 +129,6 @@ def is_short_of_space(cluster: Object) -> bool:
     return any(each.get("volumeState") in ("NearlyFull", "Full") for each in members)
 
 
-def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
-    """Return a warning if the status reports a quorum that the member `pods` rule out, or "".
-
-    The status lags by a few seconds, and does not change at all while the operator is down.
-    """
-    voters = cluster_status(cluster).get("voters", 0)
-    ready = sum(_condition(pod, ConditionType.READY).get("status") == "True" for pod in pods)
-    if not voters or not is_available(cluster) or ready > voters // 2:
-        return ""
-    return (
-        f"The status above is out of date: {ready} member pods are Ready, and a quorum requires"
-        f" {voters // 2 + 1}. If it does not change, check that the operator is running."
-    )
-
-
 def is_ready(cluster: Object) -> bool:
     """Return whether the cluster is Ready for the current generation of its spec."""
     return _current_condition(cluster, ConditionType.READY).get("status") == "True"

@@ -65,6 +65,33 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name }}-lease}
 subjects:
   {{ $subject }}
+{{- with .Values.rbac.leaseReaders }}
+---
+# `kubectl fauna status` reads the Lease to check that an operator keeps the status current.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $.Release.Name }}-lease-reader
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ $labels }}
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [{{ $.Release.Name | quote }}]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $.Release.Name }}-lease-reader
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ $labels }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $.Release.Name }}-lease-reader}
+subjects:
+  {{- range . }}
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: {{ . | quote }}}
+  {{- end }}
+{{- end }}
 {{- if .Values.rbac.nodes }}
 ---
 # Nodes and volumes are cluster-scoped. Without this role, a lost node is detected only through its pods.

@@ -13,11 +13,13 @@ import asyncio
 import logging
 import math
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import OperatorError, Stale, Unreachable
+from fauna_operator.model import names
 from fauna_operator.model.objects import Manifest, Object
 
 log = logging.getLogger(__name__)
@@ -50,7 +52,11 @@ class Lease:
         name: str,
         identity: str,
         timings: LeaseTimings = LeaseTimings(),
+        *,
+        watched: Iterable[str] = (),
     ) -> None:
+        """`watched` names this operator's namespaces for the plugin, and is empty for all."""
+        self._annotations = {names.WATCHED: ",".join(map(names.digest, watched))}
         self._timings = timings
         self._kube = kube
         self._namespace = namespace
@@ -169,7 +175,12 @@ class Lease:
         return {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
-            "metadata": {"name": self._name, "namespace": self._namespace, **metadata},
+            "metadata": {
+                "name": self._name,
+                "namespace": self._namespace,
+                "annotations": self._annotations,
+                **metadata,
+            },
             "spec": {
                 "holderIdentity": self._identity,
                 "leaseDurationSeconds": max(1, int(self._timings.lease_s)),

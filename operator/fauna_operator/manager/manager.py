@@ -61,7 +61,11 @@ async def run(settings: Settings) -> None:
     ):
         # A separate `Kube`, so that Lease renewals do not queue behind the reconcilers' calls.
         lease = Lease(
-            Kube(client), settings.lease_namespace, settings.lease_name, settings.identity
+            Kube(client),
+            settings.lease_namespace,
+            settings.lease_name,
+            settings.identity,
+            watched=settings.namespaces,
         )
         kube = Kube(client, fence=lease.require_held)
         # The same for the resync. While it is late, every reconcile reads from the API, so an

@@ -174,6 +174,8 @@ class CreateCa(msgspec.Struct, frozen=True, tag=True):
     """Generate the cluster's CA and store it in the Secret `name`."""
 
     name: str
+    damaged_version: str = ""  # the resourceVersion of a Secret to overwrite; "" if there is none
+    is_replacement: bool = False  # certificates from a lost CA are in use
 
     def __str__(self) -> str:
         return f"create CA {self.name}"

@@ -458,7 +458,8 @@ class Inventory(msgspec.Struct, frozen=True):
     certificates: Mapping[int, Certificate] = {}  # by member ID
     client_certificates: Mapping[str, Certificate] = {}  # by role
     certificate_users: tuple[CertificateUser, ...] = ()
-    ca: Authorities | None = None  # None if the CA Secret is missing or unreadable
+    ca: Authorities | None = None  # None if the CA Secret is missing or damaged
+    ca_version: str = ""  # the resourceVersion of that Secret; "" if it is missing
     # The Secrets of FaunaDatabases that lack the new CA. Read only until that CA is published.
     outdated_key_secrets: tuple[str, ...] = ()
     root_secret: RootSecretState = RootSecretState()

@@ -45,7 +45,7 @@ def ca_config_map(desired: Desired, certificate: str) -> Manifest:
 
 
 def disruption_budget(desired: Desired, voters: int) -> Manifest:
-    """Return the PodDisruptionBudget, which keeps a majority of voters running during drains.
+    """Return the PodDisruptionBudget, which keeps a majority of `voters` running during drains.
 
     It uses `minAvailable` because `maxUnavailable` is relative to the number of existing pods,
     which shrinks when pods are lost. A voter that is cut off from the leader is Ready, but does not
@@ -56,7 +56,7 @@ def disruption_budget(desired: Desired, voters: int) -> Manifest:
         "kind": "PodDisruptionBudget",
         "metadata": _metadata(desired, desired.name),
         "spec": {
-            "minAvailable": quorum(max(voters, desired.spec.voters)),
+            "minAvailable": quorum(voters),
             "selector": {
                 "matchLabels": {names.CLUSTER: desired.name, names.SERVING: "true"},
                 "matchExpressions": [

@@ -5,6 +5,8 @@ import time
 import click
 
 from fauna_operator.model.api.cluster.status import cluster_status
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.arguments import cluster_argument, no_wait_option
@@ -104,7 +106,8 @@ def maintenance(kubectl: Kubectl, name: str, state: str) -> None:
 @click.option(
     "--immediate",
     is_flag=True,
-    help="Skip the publish period, as after a leak. Clients fail until they load the new CA.",
+    help="Skip the publish period, as after a leak or the loss of the CA's Secret. Clients fail "
+    "until they load the new CA.",
 )
 @no_wait_option
 @output_option
@@ -115,7 +118,10 @@ def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) ->
     The command waits until the rotation is complete, or until only the publish period remains, in
     which clients must load the new CA.
     """
-    get_awake(kubectl, name)
+    status = cluster_status(get_awake(kubectl, name))
+    credentials = find_condition(status, ConditionType.CREDENTIALS_READY)
+    if credentials.get("reason") == Reason.CA_SECRET_MISSING and not immediate:
+        raise Refused(f"cannot rotate the CA gradually. {credentials['message']}")
     request = _now()
     change_spec(
         kubectl, name, {"tls": {"caRotation": {"requestedAt": request, "immediate": immediate}}}

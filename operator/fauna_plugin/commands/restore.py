@@ -1,7 +1,6 @@
 """The `kubectl fauna backup restore` command, and the parts that it shares with other restores."""
 
 import time
-from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -141,7 +140,8 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **val
     FaunaObjectStore in the namespace, the command creates one.
 
     Without --accept-data-loss, an in-place restore is a dry run: it reports what would be lost and
-    changes nothing. Ctrl-C withdraws an in-place restore until it stops the members.
+    changes nothing. Ctrl-C withdraws an in-place restore until it stops the members. A restore
+    with --to continues.
     """
     options = typed(_Options, values)
     given = typed(StoreOptions, values)
@@ -172,7 +172,7 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **val
     confirms = bool(in_place) and options.accept_data_loss
     name = kubectl.create(manifest)["metadata"]["name"]
     cancel = partial(withdraw, kubectl, RESTORE, name, in_place, partial(_obstacle, kubectl))
-    with on_interrupt(cancel) if in_place else nullcontext():
+    with on_interrupt(cancel if in_place else partial(_continues, kubectl, name, to)):
         click.echo(f"FaunaRestore {name}", err=True)
         is_running = not confirms or _confirm_restore(kubectl, name)
         if no_wait and is_running:
@@ -222,6 +222,16 @@ def _new_cluster_spec(
     if not spec.get("backup", {}).get("storeRef"):
         click.echo("The new cluster has no spec.backup.storeRef. Add it to take backups.", err=True)
     return spec
+
+
+def _continues(kubectl: Kubectl, name: str, cluster: str) -> str:
+    """Return how to follow or cancel a restore to a new cluster, whose command was interrupted."""
+    return (
+        f"FaunaRestore {name} continues, so do not repeat this command.\n"
+        f"To follow it: {kubectl.command_line('get', RESTORE, name, '--watch')}\n"
+        f"To cancel it: {kubectl.command_line('delete', RESTORE, name)}\n"
+        f"That keeps FaunaCluster {cluster} if the restore has already created it."
+    )
 
 
 def _obstacle(kubectl: Kubectl, resource: Object) -> str:

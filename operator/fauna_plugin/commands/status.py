@@ -2,14 +2,13 @@
 
 import sys
 import time
-from contextlib import suppress
 from importlib.metadata import version
 
 import click
 
 from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.api.cluster.versions import unsupported_versions
-from fauna_plugin import output
+from fauna_plugin import output, staleness
 from fauna_plugin.arguments import names_of
 from fauna_plugin.kubectl import BACKUP, CLUSTER, Kubectl, Refused
 from fauna_plugin.waiting import wait_with_progress
@@ -29,12 +28,15 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
 
     Exits with 1 if the cluster NAME is not available for writes, or as a standby for reads, and
     with 3 if it is available but a volume is full or nearly full. Without NAME, lists all clusters
-    in the namespace.
+    in the namespace. In both cases, exits with 1 if no operator keeps the status current.
     """
     if name is None:
         found = kubectl.text("get", CLUSTER, "-o", "wide")
         text = found.rstrip() or "No FaunaCluster found. Use -n to select a namespace."
-        show_result({"apiVersion": "v1", "kind": "List", "items": kubectl.find(CLUSTER)}, text)
+        clusters = kubectl.find(CLUSTER)
+        show_result({"apiVersion": "v1", "kind": "List", "items": clusters}, text)
+        for each in {staleness.release_of(each): each for each in clusters}.values():
+            _fail_if_stale(staleness.operator_warning(kubectl, each))
         return
     if wait:
         wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready_or_hibernated)
@@ -51,12 +53,15 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
     if others := unsupported_versions(cluster_status(cluster), own, minors_ahead=1):
         advice = "use a plugin within one minor version of them"
         click.echo(f"members run {', '.join(others)}, but this plugin is {own}; {advice}", err=True)
-    with suppress(Refused):  # the user may not be allowed to list pods
-        pods = kubectl.find("pods", f"fauna.dev/cluster={name},fauna.dev/component=member")
-        if stale := output.stale_status_warning(cluster, pods):
-            click.echo(stale, err=True)
-            sys.exit(FAILED)
+    _fail_if_stale(staleness.operator_warning(kubectl, cluster))
+    _fail_if_stale(staleness.quorum_warning(kubectl, cluster))
     if not output.is_available(cluster):
         sys.exit(FAILED)
     if output.is_short_of_space(cluster):
         sys.exit(SHORT_OF_SPACE)
+
+
+def _fail_if_stale(warning: str) -> None:
+    if warning:
+        click.echo(warning, err=True)
+        sys.exit(FAILED)

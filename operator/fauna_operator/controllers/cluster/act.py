@@ -60,6 +60,7 @@ from fauna_operator.model.api.cluster.status import (
     status_part,
 )
 from fauna_operator.model.api.units import iso
+from fauna_operator.model.certificates import DROPPING
 from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
@@ -268,16 +269,10 @@ class Actor:
     async def _create_secret(
         self, action: CreateCa | RotateCa | CreateRootSecret | StoreRootSecrets | IssueCertificate
     ) -> None:
-        """Generate and store key material. Only a rotation changes an existing CA."""
+        """Generate and store key material. Only a rotation changes a usable CA."""
         match action:
             case CreateCa():
-                pair = pki.create_ca(self.desired.name, self.now)
-                files = _tls_files(pair)
-                if request := self.desired.spec.tls.ca_rotation.requested_at:
-                    files["request"] = request.encode()  # a new CA already satisfies it
-                manifest = self._secret(action.name, files)
-                del manifest["metadata"]["ownerReferences"]  # clients may have pinned this CA
-                await self.writer.create(manifest)
+                await self._create_ca(action)
             case CreateRootSecret():
                 root_secret = secrets.token_urlsafe(ROOT_SECRET_BYTES).encode()
                 manifest = self._secret(action.name, {action.key: root_secret})
@@ -322,6 +317,20 @@ class Actor:
         files = {**_tls_files(certificate), "ca.crt": pki.bundle(ca_secret)}
         await self.writer.apply(self._secret(action.name, files))
 
+    async def _create_ca(self, action: CreateCa) -> None:
+        files = _tls_files(pki.create_ca(self.desired.name, self.now))
+        if request := self.desired.spec.tls.ca_rotation.requested_at:
+            files["request"] = request.encode()  # a new CA already satisfies it
+        if action.is_replacement:  # the last phase of a rotation makes the pods load it
+            files["phase"] = DROPPING.encode()
+        if action.damaged_version:
+            changes = dict.fromkeys(pki.ROTATION_ENTRIES) | files
+            await self._patch_secret(action.name, action.damaged_version, changes)
+        else:
+            manifest = self._secret(action.name, files)
+            del manifest["metadata"]["ownerReferences"]  # clients may have pinned this CA
+            await self.writer.create(manifest)
+
     async def _rotate_ca(self, action: RotateCa) -> None:
         changes = pki.rotation_changes(
             await self._read_ca(action),
@@ -330,11 +339,12 @@ class Actor:
             request=self.desired.spec.tls.ca_rotation.requested_at,
             now=self.now,
         )
-        metadata = {
-            "name": action.name,
-            "namespace": self.desired.namespace,
-            "resourceVersion": action.resource_version,
-        }
+        await self._patch_secret(action.name, action.resource_version, changes)
+
+    async def _patch_secret(
+        self, name: str, version: str, changes: Mapping[str, bytes | None]
+    ) -> None:
+        metadata = {"name": name, "namespace": self.desired.namespace, "resourceVersion": version}
         data = {key: b64encode(value).decode() if value else None for key, value in changes.items()}
         patch = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
         await self.writer.patch(patch)

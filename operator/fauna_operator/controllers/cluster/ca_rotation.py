@@ -120,11 +120,12 @@ def missing_name_message(host: str) -> str:
 
 
 def tls_status(desired: Desired, observed: Observed, now: float) -> ClusterStatus:
-    """Return {"tls": `status.tls`}, or {} if there is no CA."""
+    """Return {"tls": `status.tls`}, or {} if it has no field."""
     inventory = observed.inventory
     ca = observed.inventory.ca
-    if ca is None:
-        return {}
+    if ca is None:  # An old request in the spec must not replace a lost CA.
+        request = observed.status.get("tls", {}).get("observedRequest")
+        return {"tls": {"observedRequest": request}} if request else {}
     fields: TlsStatus = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}
     if desired.spec.tls.mode == "Secret":  # in mode SelfSigned, a ConfigMap publishes them
         fields["memberCAs"] = split_certificates(ca.pem)

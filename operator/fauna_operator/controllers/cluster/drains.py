@@ -1,4 +1,4 @@
-"""The members that a node drain cannot move by evicting their pods.
+"""The effect of node drains: the voters to protect, and the members that no eviction can move.
 
 A member on a local volume cannot start on another node, and the only voter of a cluster cannot stop
 without an outage. Both leave a cordoned node only by being replaced.
@@ -8,6 +8,21 @@ from fauna_operator.controllers.cluster.placement import Placement
 from fauna_operator.model import Desired, Observed
 
 NODE_DRAIN = "NodeDrain"  # the value of `pendingReplacement`
+
+
+def budgeted_voters(desired: Desired, observed: Observed) -> int:
+    """Return the number of voters of which the PodDisruptionBudget keeps a majority.
+
+    A learner counts once it can be promoted, so that the budget rises first. One that waits for a
+    node or copies the data does not.
+    """
+    leader, wanted = observed.leader, desired.spec.voters
+    if leader is None or leader.configuration is None:
+        return max(observed.status.get("voters", 0), wanted)
+    voters = len(leader.configuration.voters)
+    progress = (observed.progress(peer.id) for peer in leader.configuration.learners)
+    promotable = sum(each is not None and each.caught_up for each in progress)
+    return max(voters, min(voters + promotable, wanted) if leader.open else wanted)
 
 
 def stranded_members(desired: Desired, observed: Observed) -> dict[int, str]:

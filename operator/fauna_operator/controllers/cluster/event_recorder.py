@@ -14,7 +14,7 @@ from fauna_operator.controllers.cluster.status.events import (
     event_for_restore,
     events_for_transition,
 )
-from fauna_operator.model import Action, Desired, RotateCa, UpdateRestoreStatus, names
+from fauna_operator.model import Action, CreateCa, Desired, RotateCa, UpdateRestoreStatus, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.api.cluster.versions import unsupported_versions
@@ -41,6 +41,8 @@ class EventRecorder:
                 event = event_for_restore(action)
             case RotateCa():
                 event = Event(CA_REASONS[action.step], action.why)
+            case CreateCa(is_replacement=True):
+                event = Event(CA_REASONS["switch"], "the lost CA was replaced, as requested")
             case _:
                 event = event_for_action(desired, action)
         if event is not None:

@@ -50,7 +50,7 @@ def test_startup_probe_allows_two_minutes(default: list[Object]) -> None:
 
 
 def test_operator_watches_its_own_namespace_by_default(default: list[Object]) -> None:
-    assert {RELEASE, f"{RELEASE}-lease"} == names(default, "Role")
+    assert {RELEASE, f"{RELEASE}-lease", f"{RELEASE}-lease-reader"} == names(default, "Role")
     assert {NAMESPACE} == {each["metadata"]["namespace"] for each in of_kind(default, "Role")}
     cluster_roles = {f"{NAMESPACE}-{RELEASE}-{each}" for each in ("nodes", "viewer", "editor")}
     assert cluster_roles == names(default, "ClusterRole")
@@ -75,12 +75,22 @@ def test_each_watched_namespace_gets_a_role() -> None:
     assert ["--namespace=shop", "--namespace=bank"] == namespace_arguments(found)
     subjects = [each["subjects"] for each in of_kind(found, "RoleBinding")]
     account = {"kind": "ServiceAccount", "name": RELEASE, "namespace": NAMESPACE}
-    assert [[account]] * 3 == subjects
+    assert [[account]] * 3 == subjects[:-1]  # the last is for the readers of the Lease
     selectors = [
         each["spec"]["matchResources"]["namespaceSelector"]["matchExpressions"][0]["values"]
         for each in of_kind(found, "ValidatingAdmissionPolicyBinding")
     ]
     assert [["shop", "bank"]] * 3 == selectors
+
+
+def test_users_can_read_only_the_operators_lease(default: list[Object]) -> None:
+    [binding] = [e for e in default if any(s["kind"] == "Group" for s in e.get("subjects", ()))]
+    name = binding["roleRef"]["name"]
+    [[rule]] = [e["rules"] for e in of_kind(default, "Role") if e["metadata"]["name"] == name]
+
+    assert ["system:authenticated"] == [each["name"] for each in binding["subjects"]]
+    assert (["leases"], [RELEASE]) == (rule["resources"], rule["resourceNames"])
+    assert ["get"] == rule["verbs"]
 
 
 def test_watching_all_namespaces_uses_a_cluster_role() -> None:
@@ -89,7 +99,7 @@ def test_watching_all_namespaces_uses_a_cluster_role() -> None:
     [role] = [each for each in of_kind(render(), "Role") if each["metadata"]["name"] == RELEASE]
     wide = {each["metadata"]["name"]: each["rules"] for each in of_kind(found, "ClusterRole")}
     assert role["rules"] == wide[f"{NAMESPACE}-{RELEASE}"]
-    assert {f"{RELEASE}-lease"} == names(found, "Role")
+    assert {f"{RELEASE}-lease", f"{RELEASE}-lease-reader"} == names(found, "Role")
     assert [] == namespace_arguments(found)
     bindings = of_kind(found, "ValidatingAdmissionPolicyBinding")
     assert ["matchResources" in each["spec"] for each in bindings] == [False] * 3
@@ -224,7 +234,9 @@ def test_variables_volumes_and_sidecars_are_added_to_the_pod() -> None:
 
 
 def test_existing_service_account_gets_the_roles_and_passes_the_policies() -> None:
-    found = render("serviceAccount.create=false", "serviceAccount.name=mine")
+    found = render(
+        "serviceAccount.create=false", "serviceAccount.name=mine", "rbac.leaseReaders=null"
+    )
 
     pod = of_kind(found, "Deployment")[0]["spec"]["template"]["spec"]
     subjects = {subject["name"] for each in found for subject in each.get("subjects", ())}
@@ -332,7 +344,8 @@ def test_names_that_look_like_numbers_or_booleans_stay_strings() -> None:
         ]
         assert {str} == {type(name) for name in rendered_names}, each
         for subject in each.get("subjects", ()):
-            assert ["123", "no"] == [subject["name"], subject["namespace"]]
+            if subject["kind"] == "ServiceAccount":
+                assert ["123", "no"] == [subject["name"], subject["namespace"]]
 
 
 def test_every_value_is_described() -> None:

@@ -125,12 +125,11 @@ def test_only_headless_service_publishes_unready_addresses() -> None:
 
 
 @pytest.mark.parametrize(
-    ("replicas", "voters", "min_available"), [(1, 1, 1), (3, 3, 2), (3, 5, 3), (5, 3, 3)]
+    ("replicas", "voters", "min_available"), [(1, 1, 1), (3, 3, 2), (3, 5, 3), (5, 3, 2)]
 )
 def test_disruption_budget_keeps_majority_of_voters(
     replicas: int, voters: int, min_available: int
 ) -> None:
-    """It uses the current or the desired number of voters, whichever is larger."""
     assert (
         min_available
         == disruption_budget(desired(replicas=replicas), voters)["spec"]["minAvailable"]

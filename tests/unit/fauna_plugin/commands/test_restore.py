@@ -73,6 +73,25 @@ def test_interrupt_withdraws_an_in_place_restore_until_it_stops_the_members(
     assert (outcome == "was cancelled") == any(path in args for args in plugin.kubectl_calls())
 
 
+@pytest.mark.slow
+def test_interrupted_restore_to_a_new_cluster_reports_that_it_continues(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("fauna_plugin.commands.restore.follow_to_end", interrupt)
+    plugin.put(**{"faunabackups.fauna.dev/b-1": {"spec": {"clusterRef": {"name": "orders"}}}})
+
+    result = plugin.run("backup", "restore", "b-1", "--to", "copy")
+
+    name = plugin.created("faunarestores")["metadata"]["name"]
+    assert 130 == result.exit_code
+    assert f"{name} continues" in result.output
+    assert f"get faunarestores.fauna.dev {name} --watch" in result.output
+    assert all("delete" not in args for args in plugin.kubectl_calls())
+
+
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("accepts", [False, True])
 def test_restore_to_new_cluster_passes_on_consent(plugin: Plugin, *, accepts: bool) -> None:

@@ -1,7 +1,13 @@
 """Tests of `kubectl fauna status`."""
 
+import time
+from types import SimpleNamespace
+
 import pytest
 
+from fauna_operator.model import names
+from fauna_operator.model.api.units import iso
+from fauna_plugin import staleness
 from fauna_plugin.kubectl import NotFound, Refused
 from support.k8s.fake_kubectl import CLUSTER, Plugin, put_cluster
 
@@ -32,6 +38,51 @@ def test_status_fails_without_a_quorum_although_available_is_still_true(
     plugin.put(**{"faunaclusters.fauna.dev/orders": {**CLUSTER, "status": status}})
 
     assert exit_code == plugin.run("status", "orders").exit_code
+
+
+def put_lease(plugin: Plugin, age_s: float, holder: str = "pod", watched: str = "") -> None:
+    annotations = {names.WATCHED: ",".join(map(names.digest, watched.split()))}
+    renewed = iso(time.time() - age_s)
+    spec = {"holderIdentity": holder, "leaseDurationSeconds": 15, "renewTime": renewed}
+    lease = {"metadata": {"name": "first", "annotations": annotations}, "spec": spec}
+    plugin.put(**{f"{staleness.LEASE}/first": lease})
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("arguments", [("orders",), ()], ids=["one", "all"])
+@pytest.mark.parametrize(
+    ("lease", "later", "warning"),
+    [
+        ({"age_s": 0}, None, ""),
+        ({"age_s": 0, "watched": "bank shop"}, None, ""),
+        ({"age_s": 600}, {"age_s": 595}, ""),  # the clocks differ
+        ({"age_s": 0, "holder": ""}, {"age_s": 0}, ""),  # another replica takes over
+        ({"age_s": 600}, None, "operators/first is not running"),
+        ({"age_s": -600}, None, "operators/first is not running"),
+        ({"age_s": 0, "holder": ""}, None, "operators/first is not running"),
+        ({"age_s": 0, "watched": "bank"}, None, "add shop to the watchNamespaces"),
+        ("missing", None, "has no Lease"),
+        ("forbidden", None, "rbac.leaseReaders"),
+    ],
+)
+def test_status_fails_unless_an_operator_keeps_it_current(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, *, arguments, lease, later, warning
+) -> None:
+    status = {**CLUSTER["status"], "operator": {"release": "operators/first"}}
+    plugin.put(**{"faunaclusters.fauna.dev/orders": {**CLUSTER, "status": status}})
+    if isinstance(lease, dict):
+        put_lease(plugin, **lease)
+    plugin.put(forbidden=staleness.LEASE if lease == "forbidden" else "")
+    clock = SimpleNamespace(time=time.time, sleep=lambda _: later and put_lease(plugin, **later))
+    monkeypatch.setattr(staleness, "time", clock)
+
+    result = plugin.run("status", *arguments)
+
+    assert bool(warning) == result.exit_code == ("stale" in result.stderr)
+    assert warning in result.stderr
+    assert ["--namespace", "operators", "get", staleness.LEASE] in [
+        call[:4] for call in plugin.kubectl_calls()
+    ]
 
 
 @pytest.mark.slow

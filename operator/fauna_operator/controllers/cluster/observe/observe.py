@@ -296,6 +296,7 @@ async def _read_inventory(
     issued = {item["metadata"]["name"] for item in owned}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
     ca_secret = secrets.get(names.ca(desired.name), {})
+    ca_version = versions.get(names.ca(desired.name), "")
     objects = {
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
@@ -312,13 +313,14 @@ async def _read_inventory(
     )
     nodes = NodeReader(kube, node_list)
     await nodes.read(pod.node for pod in (*pods, *predecessor_pods))
-    cordoned = {node.name for node in nodes.nodes or () if node.cordoned}
-    # A volume matters only while its member is not ready, is being drained or awaits an update.
+    staying = {node.name for node in nodes.nodes or () if not node.cordoned}
+    # A volume matters only while its member is not ready, is losing its node or awaits an update.
+    # The pod on a deleted Node stays Ready until the garbage collector removes it.
     current = template_hash(desired)
     settled = {
         pod.member_id
         for pod in pods
-        if pod.ready and pod.node not in cordoned and pod.template_hash == current
+        if pod.ready and pod.template_hash == current and (pod.node in staying or not pod.node)
     }
     zone_key = desired.spec.scheduling.zone_key
     pvcs = [
@@ -333,7 +335,8 @@ async def _read_inventory(
         certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
         client_certificates=client_certificates(desired, secrets),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
-        ca=pki.authorities(ca_secret, versions.get(names.ca(desired.name), "")),
+        ca=pki.authorities(ca_secret, ca_version),
+        ca_version=ca_version,
         server_secret_error=server_secret_error,
         lacks_service_name=lacks_service_name,
         root_secret=parse.root_secret(desired, root_secret, found["Secret"]),

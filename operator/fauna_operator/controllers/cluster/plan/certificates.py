@@ -1,11 +1,12 @@
-"""The rules that rotate the CA and make pods load new certificates promptly.
+"""The rules that create and rotate the CA, and make pods load new certificates promptly.
 
 `../ca_rotation.py` describes the phases. `resources.ensure_secrets` runs first, and reissues every
 member certificate that does not follow the CA Secret.
 
 Invariants:
 - A CA signs only after every running member trusts it, and stays trusted until no running member
-  uses a certificate from it. The exception is an expired CA, with which nothing can be verified.
+  uses a certificate from it. The exceptions are an expired CA, with which nothing can be verified,
+  and a lost one.
 - Waiting is not a blocker, because a cluster is fully functional in every phase.
 """
 
@@ -13,9 +14,29 @@ from functools import partial
 
 from fauna_operator.controllers.cluster import ca_rotation
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Annotate, Authorities, RotateCa, names
+from fauna_operator.model import Annotate, Authorities, CreateCa, RotateCa, names
 from fauna_operator.model.certificates import DROPPING, REISSUING, TRUSTING
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.names import CERTIFICATE_REFRESH
+
+
+def ensure_ca(view: View) -> Outcome:
+    """Create the first CA. Clients rely on it, so only a new request replaces a lost one."""
+    desired, inventory = view.desired, view.observed.inventory
+    if inventory.ca is not None:
+        return NOTHING
+    name, rotation = names.ca(desired.name), desired.spec.tls.ca_rotation
+    fulfilled = view.observed.status.get("tls", {}).get("observedRequest")
+    is_requested = rotation.immediate and rotation.requested_at not in ("", fulfilled)
+    if is_requested or not (inventory.certificates or inventory.ca_version):
+        return Outcome((CreateCa(name, inventory.ca_version, bool(inventory.certificates)),))
+    return Outcome.note(
+        Reason.CA_SECRET_MISSING,
+        f"Secret {name} is {'damaged' if inventory.ca_version else 'missing'}: members keep "
+        "serving, but no member can join and the operator cannot query them. Restore the Secret, "
+        f"or replace the CA with `kubectl fauna -n {desired.namespace} cluster rotate-ca "
+        f"{desired.name} --immediate`, after which clients must load the new one",
+    )
 
 
 def refresh_certificates(view: View) -> Outcome:

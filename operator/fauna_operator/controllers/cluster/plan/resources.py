@@ -12,7 +12,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+from fauna_operator.controllers.cluster.drains import budgeted_voters
 from fauna_operator.controllers.cluster.plan import zones
+from fauna_operator.controllers.cluster.plan.certificates import ensure_ca
 from fauna_operator.controllers.cluster.plan.member_loss import absent_voters, lost_voters
 from fauna_operator.controllers.cluster.plan.membership import surplus_learners
 from fauna_operator.controllers.cluster.plan.pods import new_pod
@@ -39,14 +41,12 @@ from fauna_operator.model import (
     Authorities,
     Blocked,
     Create,
-    CreateCa,
     Delete,
     IssueCertificate,
     ModifyPvc,
     Pod,
     Pvc,
     ResizePvc,
-    names,
 )
 from fauna_operator.model.actions import Event
 from fauna_operator.model.api.units import iso, seconds
@@ -97,21 +97,10 @@ def report_server_secret(view: View) -> Outcome:
 
 def ensure_secrets(view: View) -> Outcome:
     """Create the CA and the root secret, and issue the members' certificates."""
-    desired = view.desired
     inventory = view.observed.inventory
-    actions: list[Action] = []
-    blockers: list[Blocked] = []
-    if inventory.ca is None and not inventory.certificates:
-        actions.append(CreateCa(names.ca(desired.name)))
-    elif inventory.ca is None:
-        message = (
-            f"Secret {names.ca(desired.name)} is missing: members keep serving, but no member can "
-            "join and the operator cannot query them; restore the Secret"
-        )
-        blockers.append(Blocked(Reason.CA_SECRET_MISSING, message))
-    root_secret = ensure_source(view)
-    actions += root_secret.actions
-    blockers += root_secret.blocked
+    ca, root_secret = ensure_ca(view), ensure_source(view)
+    actions = [*ca.actions, *root_secret.actions]
+    blockers = [*ca.blocked, *root_secret.blocked]
     if inventory.ca is not None and view.now < inventory.ca.not_after:
         actions.extend(_certificates_to_issue(view, inventory.ca))
     blockers += report_server_secret(view).blocked
@@ -125,7 +114,7 @@ def ensure_objects(view: View) -> Outcome:
     actions: list[Action] = []
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
     if desired.spec.pod_disruption_budget.enabled:
-        manifests.append(disruption_budget(desired, _voter_count(view)))
+        manifests.append(disruption_budget(desired, budgeted_voters(desired, view.observed)))
     else:
         actions += _delete_object(
             view, "PodDisruptionBudget", desired.name, "podDisruptionBudget.enabled is false"
@@ -168,14 +157,6 @@ def _has_read_replica(view: View) -> bool:
         )
         for pod in view.observed.inventory.pods
     )
-
-
-def _voter_count(view: View) -> int:
-    """Return the number of voters, or the last known number if there is no leader."""
-    configuration = view.observed.configuration
-    if configuration is not None:
-        return len(configuration.voters)
-    return int(view.observed.status.get("voters", view.desired.spec.voters))
 
 
 def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:

@@ -1,6 +1,6 @@
 """The findings of the Degraded condition about members on nodes that are being drained."""
 
-from fauna_operator.controllers.cluster.drains import NODE_DRAIN, stranded_members
+from fauna_operator.controllers.cluster.drains import NODE_DRAIN, budgeted_voters, stranded_members
 from fauna_operator.controllers.cluster.volumes import pending_replacements
 from fauna_operator.model import Configuration, Desired, Observed, Pod
 from fauna_operator.model.desired import quorum
@@ -48,7 +48,7 @@ def _held_by_budget(desired: Desired, observed: Observed, config: Configuration)
     """Return the pod of a voter that the budget keeps on a cordoned node, or None."""
     pods = [observed.pod(peer.id) for peer in config.voters]
     ready = [pod for pod in pods if pod is not None and pod.is_in_service]
-    has_spare = len(ready) > quorum(max(len(pods), desired.spec.voters))
+    has_spare = len(ready) > quorum(budgeted_voters(desired, observed))
     if has_spare or not desired.spec.pod_disruption_budget.enabled:
         return None
     cordoned = {node.name for node in observed.inventory.nodes or () if node.cordoned}

@@ -27,7 +27,7 @@ from fauna_operator.model.conditions import (
 )
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import AnyReason, ConditionType, Reason
-from fauna_operator.model.observed import CONTACT_MS_MAX
+from fauna_operator.model.observed import CONTACT_MS_MAX, NODE_GONE_S_MAX
 from fauna_operator.model.problems import PEER_POLICY_HINT
 
 START_REASONS = (Reason.BOOTSTRAPPING, Reason.RESTORING, Reason.RESUMING)  # of Available
@@ -172,6 +172,11 @@ def _shortfall(desired: Desired, observed: Observed, config: Configuration) -> F
 def _unreachable(desired: Desired, observed: Observed, member_ids: list[int]) -> str:
     """Name unreachable members, with the remedy for the first one whose node is NotReady."""
     message = f"the leader cannot reach {member_names(desired, member_ids)}"
+    if gone := [each for each in member_ids if each in observed.node_gone_s]:
+        delay = f"once it has been missing for {NODE_GONE_S_MAX:.0f} s"
+        remedy = f"self-healing, if enabled, replaces the member {delay}"
+        name = desired.member(gone[0])
+        return f"{message}; the node of the local volume of {name} no longer exists, and {remedy}"
     failed = {node.name for node in observed.inventory.nodes or () if not node.ready}
     pods = (observed.pod(each) for each in member_ids if each not in desired.spec.replace_members)
     pod = next((pod for pod in pods if pod and pod.node in failed), None)

@@ -128,8 +128,9 @@ class CaRotation(msgspec.Struct, frozen=True, rename="camel"):
     schedules nothing. Removing the field neither cancels a rotation nor causes one."""
 
     immediate: bool = False
-    """Skip `publishPeriod` in a requested rotation, as after a leak of the CA's key. Clients fail
-    until they load the new CA. Automatic rotations ignore this field."""
+    """Skip `publishPeriod` in a requested rotation, as after a leak of the CA's key. Such a request
+    also replaces a CA whose Secret is missing or damaged. Clients fail until they load the new CA.
+    Automatic rotations ignore this field."""
 
 
 @marked(

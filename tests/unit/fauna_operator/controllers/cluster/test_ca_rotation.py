@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from base64 import b64encode
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -199,6 +200,72 @@ def test_expired_ca_is_reported_and_replaced(env: Environment) -> None:
     env.run(paused=False)
 
     env.assert_replaced(env.expired)
+
+
+OTHER_CA = pki.create_ca("other", time.time())
+DAMAGES = {
+    "deleted": None,
+    "no certificate": {"tls.crt": None},
+    "no key": {"tls.key": None},
+    "cut certificate": {"tls.crt": OTHER_CA.certificate[:200]},
+    "cut key": {"tls.key": OTHER_CA.key[:100]},
+    "other key": {"tls.key": OTHER_CA.key},
+    "no next key": {"phase": b"Trusting", "next.crt": OTHER_CA.certificate},
+    "unreadable entry": {"previous.crt": b"-----BEGIN CERTIFICATE-----", "published-at": b"soon"},
+}
+
+
+def lose_ca(env: Environment, damage: str) -> None:
+    env.expired = env.tls["caFingerprint"]
+    secret = env.objects.pop(("Secret", f"{NAME}-ca"))
+    if changes := DAMAGES[damage]:
+        data = {**secret_data(secret), **changes}
+        env.put({**secret, "data": {k: b64encode(v).decode() for k, v in data.items() if v}})
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+@pytest.mark.sampled(2)
+def test_lost_ca_is_replaced_by_the_command_in_the_status(env: Environment, damage: str) -> None:
+    pods = [env.objects["Pod", name]["metadata"]["uid"] for name in env.pods()]
+    lose_ca(env, damage)
+
+    env.run(tls={"caRotation": {"requestedAt": "0"}})
+    assert ("False", "CASecretMissing") == conditions(env)["CredentialsReady"]
+    assert f"cluster rotate-ca {NAME} --immediate" in str(env.objects[names.KIND, NAME]["status"])
+    env.run(tls=IMMEDIATE)
+
+    env.assert_replaced(env.expired)
+    assert "1" == env.tls["observedRequest"]
+    assert pods == [env.objects["Pod", name]["metadata"]["uid"] for name in env.pods()]
+
+
+@pytest.mark.slow
+def test_replacement_of_a_lost_ca_survives_a_crash_after_every_write(env: Environment) -> None:
+    lose_ca(env, "other key")
+    for _ in range(200):
+        env.faults.crash_after = 1
+        with suppress(Crash):
+            env.run(tls=IMMEDIATE)
+            break
+        env.run_kubelets()
+
+    env.assert_replaced(env.expired)
+
+
+def test_fulfilled_request_does_not_replace_a_ca_that_is_lost_later() -> None:
+    env = Environment()
+    env.put(resource(replicas=1, tls=IMMEDIATE))
+    env.run()
+    copy = env.objects["Secret", f"{NAME}-ca"]
+
+    lose_ca(env, "deleted")
+    env.run()
+    assert ("Secret", f"{NAME}-ca") not in env.objects
+
+    env.expired = ""
+    env.put(copy)
+    env.run()
+    assert "True" == conditions(env)["Ready"][0]
 
 
 def test_new_cluster_does_not_rotate_for_a_request_in_its_manifest() -> None:

@@ -64,6 +64,23 @@ def test_lost_zone_is_not_blamed_on_the_change_that_gives_it_up(storage: str) ->
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("storage", ["local", "driver"])
+def test_deleted_node_counts_as_gone_while_its_pod_is_still_ready(storage: str) -> None:
+    env = started(storage=storage)
+    name = env.node_of(3)["metadata"]["name"]
+    del env.objects["Node", name]
+    env.dead_nodes.add(name)
+    operator = env.operator()
+
+    env.settle(50, operator)
+    assert "local volume of orders-3 no longer exists" in env.condition("Degraded")["message"]
+    assert 3 == env.highest_member_id
+
+    env.settle(15, operator)
+    assert [1, 2, 4] == sorted(env.voters)
+
+
+@pytest.mark.slow
 def test_voter_whose_node_dies_after_its_update_is_replaced() -> None:
     env = started(selfHealing=HEALING)
     env.edit(image=UPDATE)

@@ -173,7 +173,10 @@ def _inventory(
     case: dict[str, Any], desired: Desired, identity: ClusterIdentity | None
 ) -> Inventory:
     objects_exist = case.get("objects") != "none"
-    voters = case.get("budget") or len(case.get("voters", [])) or desired.spec.voters
+    voters = len(case.get("voters", [])) or desired.spec.voters
+    promotable = set(case.get("learners", [])) - set(case.get("behind", []))
+    coming = voters + len(promotable) if case.get("open", True) else desired.spec.voters
+    voters = case.get("budget") or max(voters, min(coming, desired.spec.voters))
     pods = tuple(_pod(given, case, desired) for given in case.get("pods", []))
     current = [pod for pod in pods if pod.ready and pod.template_hash == template_hash(desired)]
     readers = {pod.member_id for pod in current if pod.role == "learner"}
