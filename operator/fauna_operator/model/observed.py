@@ -15,7 +15,7 @@ import msgspec
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster.role import ClusterRole, RoleFencing
 from fauna_operator.model.api.cluster.spec import Spec
-from fauna_operator.model.api.cluster.status import ClusterStatus
+from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
@@ -544,10 +544,17 @@ class Observed(msgspec.Struct, frozen=True):
     @property
     def member_pods(self) -> list[Pod]:
         """The pods, without the terminating ones of removed members. On a dead node, those stay."""
-        if (configuration := self.configuration) is None:
-            return list(self.inventory.pods)
-        members = {peer.id for peer in configuration.members}
-        return [pod for pod in self.inventory.pods if not pod.deleting or pod.member_id in members]
+        return [p for p in self.inventory.pods if not (p.deleting and self.has_left(p.member_id))]
+
+    def has_left(self, member_id: int) -> bool:
+        """Return whether an ID is outside the configuration, or without a leader, was removed."""
+        if (configuration := self.configuration) is not None:
+            return all(peer.id != member_id for peer in configuration.members)
+        last = internal(self.status).get("configuration", {})
+        members = (*last.get("voters", ()), *last.get("learners", ()))
+        return (
+            "voters" in last and member_id <= last["highestMemberID"] and member_id not in members
+        )
 
     def pod(self, member_id: int) -> Pod | None:
         """Return a member's pod, or None if it has none."""

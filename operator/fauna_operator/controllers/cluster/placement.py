@@ -80,14 +80,18 @@ class Placement:
         return "" if "" in counts else ", ".join(parts)
 
     def displaceable(self, member_id: int, others: Collection[int]) -> list[Pod]:
-        """Return the pods of `others` that keep a member from a node, if it has no free one."""
+        """Return the pods of `others` that may keep a member from one node, or [] if none does.
+
+        They do so by their anti-affinity, or by using the resources that were free.
+        """
         own, pvc = self.observed.pod(member_id), self.observed.pvc(member_id)
         avoided = own.avoided_zones if own is not None else ()
-        is_reach_known = pvc is not None and pvc.affinity is not None
-        if not others or not is_reach_known or self.nodes_for(member_id, avoided):
+        if not others or pvc is None or pvc.affinity is None:
             return []
         for node, why in self._verdicts(member_id, avoided):
             pods = self._occupants(member_id, node) if why == USED and node.is_schedulable else []
+            if not why:
+                pods = [p for p, used in self._used_nodes if used == node and p.member_id in others]
             if pods and all(pod.member_id in others for pod in pods):
                 return pods
         return []

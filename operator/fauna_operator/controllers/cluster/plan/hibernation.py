@@ -19,8 +19,8 @@ def hibernate(view: View) -> Outcome:
     """Delete all member pods at once, and then end planning."""
     if not view.desired.spec.hibernated:
         return NOTHING
-    inventory = view.observed.inventory
-    if at_risk := [pod.name for pod in inventory.pods if view.holds_deleted_pvc(pod)]:
+    inventory, member_pods = view.observed.inventory, view.observed.member_pods
+    if at_risk := [pod.name for pod in member_pods if view.holds_deleted_pvc(pod)]:
         return Outcome.note(  # not final, so that the later rules replace these members
             Reason.HIBERNATION_BLOCKED,
             f"the PVCs of {', '.join(at_risk)} are being deleted, so stopping these pods would "
@@ -33,7 +33,7 @@ def hibernate(view: View) -> Outcome:
     )
     if deletions:
         return Outcome(deletions)
-    if pods := (*inventory.pods, *inventory.predecessor_pods):
+    if pods := (*member_pods, *inventory.predecessor_pods):
         message = f"waiting for {', '.join(pod.name for pod in pods)} to terminate"
         if not all(view.observed.node_is_ready(pod) for pod in pods):
             message += (

@@ -289,7 +289,7 @@ def ensure_pods(view: View) -> Outcome:
                 message = f"pod {view.desired.member(member_id)} of the deleted FaunaCluster"
                 blockers.append(Blocked(Reason.ADOPTING, f"waiting for {message} to terminate"))
             elif would_take_node(view, member_id):
-                message = f"member {member_id} waits, because a voter needs its only node"
+                message = f"member {member_id} waits, because a voter needs its node"
                 blockers.append(Blocked(Reason.UNSCHEDULABLE, message))
             elif member_id in view.observed.inventory.certificates:
                 missing.append(member_id)

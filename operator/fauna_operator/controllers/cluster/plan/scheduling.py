@@ -95,21 +95,34 @@ def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ..
 
 
 def reclaim_node(view: View) -> Outcome:
-    """Delete the pod of a learner that has taken the only node for a voter. It needs no leader."""
+    """Delete the pod of a learner that has taken the node of a pending voter. It needs no leader.
+
+    A node that seems free may be filled by pods that the operator cannot see. Such a node protects
+    only a learner that is already serving.
+    """
     pods = view.observed.member_pods
     for waiting in pods:
         if not (waiting.unschedulable and _must_return(view, waiting)):
             continue
-        learners = {pod.member_id for pod in pods if _is_learner(view, pod)}
-        if occupants := view.placement.displaceable(waiting.member_id, learners):
+        learners = [pod for pod in pods if _is_learner(view, pod)]
+        if learners and view.placement.nodes_for(waiting.member_id, waiting.avoided_zones):
+            learners = [p for p in learners if not p.ready or not _has_joined(view, p.member_id)]
+        member_ids = {pod.member_id for pod in learners}
+        if occupants := view.placement.displaceable(waiting.member_id, member_ids):
             why = f"{waiting.name} needs its node"
             deletes = (Delete("Pod", p.name, p.uid, p.resource_version, why) for p in occupants)
             return Outcome((*evict_unschedulable_new_members(view, waiting), *deletes))
     return NOTHING
 
 
+def _has_joined(view: View, member_id: int) -> bool:
+    """The rule that records the nonce runs after `reclaim_node`."""
+    pvc = view.observed.pvc(member_id)
+    return pvc is not None and bool(pvc.nonce)
+
+
 def would_take_node(view: View, member_id: int) -> bool:
-    """Return whether a learner's next pod could only run on the only node for a pending voter.
+    """Return whether a learner's next pod would compete with a pending voter for a node.
 
     The scheduler retries the voter after a backoff, so the new pod would get the node first.
     """
@@ -123,7 +136,9 @@ def would_take_node(view: View, member_id: int) -> bool:
     for waiting in view.observed.member_pods:
         if waiting.unschedulable and _must_return(view, waiting):
             nodes = view.placement.nodes_for(waiting.member_id, waiting.avoided_zones)
-            if len(nodes) == 1 and nodes == view.placement.nodes_for(member_id):
+            wanted = {node.name for node in nodes}
+            is_wanted = [node.name in wanted for node in view.placement.nodes_for(member_id)]
+            if any(is_wanted) and (all(is_wanted) or not _has_joined(view, member_id)):
                 return True
     return False
 

@@ -220,7 +220,7 @@ def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionS
     """Return the Available condition of a cluster that is stopped on purpose, otherwise None."""
     inventory = observed.inventory
     identity = observed.status_identity
-    if desired.spec.hibernated and not inventory.pods and not inventory.predecessor_pods:
+    if desired.spec.hibernated and not observed.member_pods and not inventory.predecessor_pods:
         return "False", Reason.HIBERNATED, "the members are stopped and their volumes are kept"
     if plan.rule == "hibernate":
         return "False", Reason.HIBERNATING, "the members are stopping"

@@ -105,7 +105,8 @@ def members_with_volumes(observed: Observed) -> list[MemberStatus]:
 
 def _degraded_in_hibernation(observed: Observed) -> ConditionState:
     kept = {pvc.name for pvc in observed.inventory.pvcs if pvc.phase != "Lost"}
-    claims = [entry.get("claimName", "") for entry in members_with_volumes(observed)]
+    members = members_with_volumes(observed)
+    claims = [e.get("claimName", "") for e in members if not observed.has_left(int(e["memberID"]))]
     if lost := [name for name in claims if name not in kept]:
         return "True", Reason.VOLUME_LOST, f"the volumes of PVCs {', '.join(lost)} no longer exist"
     return "False", Reason.HIBERNATED, ""

@@ -211,6 +211,7 @@ def _bookkeeping(desired: Desired, observed: Observed, plan: Plan, now: float) -
             "term": config.id.term,
             "index": config.id.index,
             "highestMemberID": config.highest_member_id,
+            "voters": [p.id for p in (*config.voters, *config.voters_outgoing)][:LIST_ITEMS_MAX],
             "learners": [peer.id for peer in config.learners][:LIST_ITEMS_MAX],
         }
     return fields

@@ -39,6 +39,9 @@ class ConfigurationStatus(TypedDict, total=False):
     highestMemberID: int
     """The highest ID that has ever been in the configuration, after which a prediction counts."""
 
+    voters: list[int]
+    """The IDs of the voters, to recognize the pod of a removed member while there is no leader."""
+
     learners: list[int]
     """The IDs of the members that do not vote, for a prediction while there is no leader."""
 

@@ -9,7 +9,7 @@ import pytest
 from fauna_operator.model.nodes import OUT_OF_SERVICE_TAINT
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, conditions
-from support.k8s.zoned_cluster import ZONE, ZonedEnvironment, started
+from support.k8s.zoned_cluster import PVC, ZONE, ZonedEnvironment, started
 
 READY = ("True", "AllMembersReady")
 UPDATE = {"tag": "next"}
@@ -135,6 +135,36 @@ def test_stuck_pod_of_a_removed_member_is_no_member_and_awaits_no_update() -> No
 
     assert "pendingUpdate" not in env.status
     assert (3, 3) == (env.status["replicas"], env.status["updatedReplicas"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_pvc_deleted", [False, True])
+def test_stuck_pod_of_a_removed_member_does_not_prevent_hibernation(is_pvc_deleted: bool) -> None:
+    env = with_stuck_pod()
+    (stuck,) = env.stranded_pods()
+    if is_pvc_deleted:
+        env._terminate(env.objects[PVC, f"data-{stuck['metadata']['name']}"])
+
+    env.edit(hibernated=True)
+    env.settle()
+    assert ("Hibernated", 0) == (env.status["phase"], env.status["replicas"])
+    assert ("False", "Hibernated") == conditions(env)["Degraded"]
+
+    env.edit(hibernated=False)
+    env.settle()
+    assert READY == conditions(env)["Ready"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("member_id", [3, 4], ids=["voter", "read replica"])
+def test_hibernation_waits_for_a_member_that_may_still_run(member_id: int) -> None:
+    env = started(replicas=4)
+    env.fail_node(env.node_of(member_id))
+
+    env.edit(hibernated=True)
+    env.settle()
+
+    assert "Stopping" == env.status["phase"]
 
 
 @pytest.mark.slow

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from fauna_operator.errors import Refused
+from support.effort import seeds
 from support.k8s import zoned_cluster
 from support.k8s.fake_cluster import NAME, conditions
 from support.k8s.zoned_cluster import ZONE, started
@@ -17,6 +18,20 @@ SETTLED_S = 130.0  # also covers the time for which a member with data has prece
 def lose_pod(env, member_id):
     del env.objects["Pod", f"{NAME}-{member_id}"]
     env.run_kubelets()
+
+
+def add_backoff(env, monkeypatch):
+    schedule = env._schedule
+    retry_at_s = {}
+
+    def schedule_with_backoff(pod):
+        uid = pod["metadata"]["uid"]
+        if env.seconds < retry_at_s.get(uid, 0.0):
+            return False
+        retry_at_s[uid] = env.seconds + 10.0  # the default of podMaxBackoffSeconds
+        return schedule(pod)
+
+    monkeypatch.setattr(env, "_schedule", schedule_with_backoff)
 
 
 @pytest.mark.parametrize("storage", ["local", "zonal", "network"])
@@ -151,18 +166,9 @@ def test_evicted_member_does_not_overtake_a_voter_in_the_backoff_queue(storage, 
     env = started("abc", storage)
     env.edit(replicas=4)
     env.settle()
-    schedule = env._schedule
-    retry_at_s = {}
-
-    def schedule_with_backoff(pod):
-        uid = pod["metadata"]["uid"]
-        if env.seconds < retry_at_s.get(uid, 0.0):
-            return False
-        retry_at_s[uid] = env.seconds + 10.0  # the default of podMaxBackoffSeconds
-        return schedule(pod)
 
     lose_pod(env, 2)
-    monkeypatch.setattr(env, "_schedule", schedule_with_backoff)
+    add_backoff(env, monkeypatch)
     env.settle(SETTLED_S)
 
     assert {1, 2, 3} == env.alive()
@@ -187,19 +193,44 @@ def test_displaced_member_keeps_its_volume_without_self_healing():
     assert READY == conditions(env)["Ready"]
 
 
-@pytest.mark.parametrize("storage", ["zonal", "network"])
-def test_new_nodes_restore_the_quorum_if_the_other_nodes_are_full(storage):
-    env = started("abc", storage)
-    used = {env.node_of(each)["metadata"]["name"] for each in env.voters}
+@pytest.mark.parametrize("seed", seeds(3, 24, 200))
+def test_voter_gets_its_node_back_if_other_pods_fill_the_other_nodes(seed, monkeypatch):
+    rng = random.Random(seed)
+    storage = ("zonal", "network", "local")[seed % 3]
+    # Each node has the resources for one member, so only those keep members apart if not Required.
+    scheduling = {"nodeAntiAffinity": rng.choice(("Required", "Preferred"))}
+    env = started("abc", storage, scheduling=scheduling, resources={"requests": {"cpu": "3"}})
+    env.rng = rng
     env.add_nodes("abc")
-    env.full_nodes = {each["metadata"]["name"] for each in env.of_kind("Node")} - used
-    env.edit(replicas=5)
+    env.full_nodes = {each["metadata"]["name"] for each in env.of_kind("Node")[3:]}
+    env.edit(replicas=rng.choice((4, 5)))
     env.settle()
+    if rng.random() < 0.5:
+        add_backoff(env, monkeypatch)
 
-    for victim in (2, 3):
-        lose_pod(env, victim)
-        env.settle(SETTLED_S)
-    env.add_nodes("abc")
+    for victim in rng.sample((1, 2, 3), 2):
+        if rng.random() < 0.5:  # a drain that outlasts the voter's precedence
+            node = env.node_of(victim)
+            node["spec"]["unschedulable"] = True
+            lose_pod(env, victim)
+            env.settle(SETTLED_S)
+            node["spec"]["unschedulable"] = False
+            env.run_kubelets()
+        else:
+            lose_pod(env, victim)
+        env.settle(30)
+        assert {1, 2, 3} == set(env.voters) == env.alive()
+
+    env.add_nodes("aabbcc")
+    env.settle(30)
+    assert READY == conditions(env)["Ready"]
+
+
+def test_serving_read_replica_keeps_its_node_if_another_one_seems_free():
+    env = started("abca", "network", replicas=4, scheduling={"zoneSpread": "None"})
+    env.full_nodes = {env.node_of(2)["metadata"]["name"]}
+
+    lose_pod(env, 2)
     env.settle(SETTLED_S)
 
-    assert READY == conditions(env)["Ready"]
+    assert [] == env.restarts
