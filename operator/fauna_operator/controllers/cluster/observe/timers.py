@@ -29,8 +29,7 @@ class Timers:
         # For each learner: its match index, and the time at which it last made progress.
         self._learner_match: dict[int, tuple[int, float]] = {}
         self._leader_seen_at: float | None = None
-        self._unconfirmed_at: float | None = None
-        self._fencing_at: float | None = None
+        self._outage_began_at: dict[str, float] = {}  # by timer name
         self._observed_at: float | None = None
         self._started_at: dict[str, dict[Any, float]] = {}  # by timer name, then by key
         self._watermarks: dict[int, Watermark] = {}
@@ -59,6 +58,7 @@ class Timers:
         missing = used - {node.name for node in nodes} if inventory.knows_nodes else set()
         ready = {pod.uid for pod in inventory.pods if pod.ready and not pod.deleting}
         unready = {pod.uid for pod in inventory.pods} - ready
+        is_fencing = any(r.status.phase == RestorePhase.FENCING for r in observed.restore_requests)
         return msgspec.structs.replace(
             observed,
             learner_stalled_s={
@@ -70,10 +70,10 @@ class Timers:
             ready_s=self._durations("ready", ready, now_s),
             unready_s=self._durations("unready", unready, now_s),
             since_leader_s=None if self._leader_seen_at is None else now_s - self._leader_seen_at,
-            unconfirmed_s=self._unconfirmed_s(observed, now_s),
+            unconfirmed_s=self._outage_s("leader", now_s, lasts=observed.leader is None),
             leaderless_s=self._leaderless_s(observed, now_s),
             podless_s=self._podless_s(observed, now_s),
-            fencing_s=self._fencing_s(observed, now_s),
+            fencing_s=self._outage_s("fencing", now_s, lasts=is_fencing) or 0.0,
             watermarks=self._advance_watermarks(observed),
             replay_gap_s=self._replay_gap_s(observed, now_s),
             call_response=self._call_response(now_s),
@@ -101,14 +101,12 @@ class Timers:
             if response is not None and response.is_behind and pod.uid in started_at:
                 started_at[pod.uid] += elapsed_s
 
-    def _unconfirmed_s(self, observed: Observed, now_s: float) -> float | None:
-        """A gap does not restart this timer, because it delays the report of an outage."""
-        if observed.leader is not None:
-            self._unconfirmed_at = None
+    def _outage_s(self, timer: str, now_s: float, *, lasts: bool) -> float | None:
+        """A gap does not restart such a timer, because it delays the report of an outage."""
+        if not lasts:
+            self._outage_began_at.pop(timer, None)
             return None
-        if self._unconfirmed_at is None:
-            self._unconfirmed_at = now_s
-        return now_s - self._unconfirmed_at
+        return now_s - self._outage_began_at.setdefault(timer, now_s)
 
     def _leaderless_s(self, observed: Observed, now_s: float) -> float:
         has_leader = any(response.role == "leader" for response in observed.responses.values())
@@ -118,15 +116,6 @@ class Timers:
         has_pod = any(not pod.deleting for pod in observed.inventory.pods)
         has_job = any(job.state == "Running" and job.problem is None for job in observed.jobs)
         return self._durations("podless", () if has_pod or has_job else ("",), now_s).get("", 0.0)
-
-    def _fencing_s(self, observed: Observed, now_s: float) -> float:
-        """A gap does not restart this timer, because it delays the report of an outage."""
-        if all(each.status.phase != RestorePhase.FENCING for each in observed.restore_requests):
-            self._fencing_at = None
-            return 0.0
-        if self._fencing_at is None:
-            self._fencing_at = now_s
-        return now_s - self._fencing_at
 
     def _advance_watermarks(self, observed: Observed) -> dict[int, Watermark]:
         """Return each member's highest watermark, whether observed now or earlier."""
