@@ -130,7 +130,7 @@ TIERS = {
         " e2e e2e-alone process alone"
     ),
 }
-# Each area has the packages of the database whose unit tests and mutations it runs, and patterns
+# Each area has the packages whose unit tests and mutations it runs, and patterns
 # for its other tests.
 AREAS = {
     "core": (
@@ -152,14 +152,17 @@ AREAS = {
         "backup cli",
         "integration/backup integration/docs integration/operator e2e/test_bucket.py",
     ),
-    "operator": ("", "unit/fauna_operator unit/fauna_plugin integration/operator e2e/test_*"),
+    "operator": (
+        "fauna_operator",
+        "unit/fauna_operator unit/fauna_plugin integration/operator e2e/test_*",
+    ),
     "docs": ("", "integration/docs"),
     "tools": ("", "unit/tools unit/devcluster e2e/devcluster"),
 }
 
 
 def packages_of(areas: Sequence[str]) -> list[str]:
-    """Return the database's packages that belong to some areas."""
+    """Return the packages that belong to some areas."""
     return [package for area in areas for package in AREAS[area][0].split()]
 
 

@@ -23,6 +23,7 @@ from mutation.loads import MUTATIONS as LOADS
 from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
+from mutation.operator_decisions import MUTATIONS as OPERATOR
 from mutation.passwords import MUTATIONS as PASSWORDS
 from mutation.pauses import MUTATIONS as PAUSES
 from mutation.planner import MUTATIONS as PLANNER
@@ -64,6 +65,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *STORES,
     *STANDBY,
     *FENCING,
+    *OPERATOR,
 )
 
 __all__ = ["MUTATIONS", "Mutation"]

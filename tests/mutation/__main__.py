@@ -48,7 +48,7 @@ RUN_CPU_S_MAX = 60  # the slowest test takes 5 s
 RUN_S_MAX = 600.0
 BASELINE_TESTS = 50  # in one run without a mutation
 BASELINE_FACTOR = 5  # such a run has this multiple of the limits
-EXCLUDED = ("e2e", "integration", "fauna_operator", "fauna_plugin", "devcluster", "mutation")
+EXCLUDED = ("e2e", "integration", "fauna_plugin", "devcluster", "mutation")
 PRELOADED = (
     *("aiohttp.web", "asyncio", "click", "crc32c", "cryptography.x509", "httpx", "lmdb", "pdb"),
     *("greenlet", "pyuca", "sortedcontainers", "yaml", "_hypothesis_pytestplugin"),
@@ -155,7 +155,8 @@ def _make_slots(directory: Path, count: int) -> list[Path]:
     copy_database(CHECKOUT, first)
     shutil.copy(CHECKOUT / "pyproject.toml", first)
     ignored = shutil.ignore_patterns("__pycache__", *EXCLUDED)
-    shutil.copytree(CHECKOUT / "tests", first / "tests", ignore=ignored)
+    for folder in ("operator", "tests"):
+        shutil.copytree(CHECKOUT / folder, first / folder, ignore=ignored)
     compileall.compile_dir(
         first, quiet=2, invalidation_mode=py_compile.PycInvalidationMode.CHECKED_HASH
     )
@@ -275,7 +276,7 @@ def _child(run: Run) -> None:
     os.dup2(output_fd, 2)
     sys.dont_write_bytecode = True
     os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
-    os.environ["PYTHONPATH"] = f"{run.slot}/database:{run.slot}/tests"
+    os.environ["PYTHONPATH"] = f"{run.slot}/database:{run.slot}/operator:{run.slot}/tests"
     sys.path[:] = [path for path in sys.path if not path.startswith(str(CHECKOUT / "tests"))]
     hypothesis.settings.register_profile(
         "mutation", phases=[hypothesis.Phase.explicit, hypothesis.Phase.generate]

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
@@ -114,6 +114,13 @@ CHILDREN = st.lists(
     failed=st.integers(0, 3),
     age=st.sampled_from(["", "2h", "1000h"]),
     used=st.integers(0, 12),
+)
+@example(
+    kinds=[("Completed", True, False), ("Completed", False, False)],
+    keep=1,
+    failed=0,
+    age="",
+    used=12,
 )
 def test_retention_keeps_protected_backups(
     kinds: list[tuple[str, bool, bool]], keep: int, failed: int, age: str, used: int

@@ -89,6 +89,19 @@
   pods: [1, 3, 4]
   voters: [1, 3, 4]
   actions: []
+- name: PVC whose quarantine has no end is kept
+  identity: {nextMemberID: 5}
+  pvcs: [1, {member_id: 2, quarantined: true, diverged: true}, 3, 4]
+  pods: [1, 3, 4]
+  voters: [1, 3, 4]
+  actions: []
+- name: no volume is retired while a membership change is pending
+  identity: {nextMemberID: 5}
+  pending: true
+  pvcs: [1, 2, 3, 4]
+  pods: [1, 3, 4]
+  voters: [1, 3, 4]
+  blocked: [ChangePending]
 - name: empty volume under a bound PVC counts as lost
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]

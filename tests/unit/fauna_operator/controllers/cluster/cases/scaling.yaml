@@ -40,6 +40,13 @@
   voters: [1, 2, 3, 4, 5]
   unreachable: [2]
   actions: [remove member 2 (if configuration is 1/6/987)]
+- name: 5 to 3 - no voter is removed if the others would lack a quorum
+  identity: {nextMemberID: 6}
+  pvcs: [1, 2, 3, 4, 5]
+  pods: [1, 2, 3, 4, 5]
+  voters: [1, 2, 3, 4, 5]
+  unreachable: [3, 4, 5]
+  blocked: [RemoveBlocked]
 - name: 5 to 3 - a lost voter is removed without being replaced
   identity: {nextMemberID: 6}
   pvcs: [1, 3, 4, 5]
