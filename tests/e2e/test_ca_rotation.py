@@ -102,3 +102,28 @@ def test_rotation_fails_no_request(kubernetes: Cluster, namespace: str, tmp_path
         topology.await_true("the key's Secret", lambda: (newest,) == in_key_secret(database))
         assert before == (members.uids(), members.restarts())
         assert_backups_work(env)
+
+
+def test_lost_ca_is_replaced_with_the_command_of_the_runbook(
+    installed: Database, tmp_path: Path
+) -> None:
+    runbook = (REPOSITORY / "docs/runbooks/FaunaTLSNotReady.md").read_text()
+    [command] = re.findall(r"kubectl fauna .*rotate-ca.*", runbook)
+    installed.create(deploy.manifest(installed.cluster))
+    installed.await_ready()
+    topology, members = Topology(installed), Members(installed)
+    with connect(installed) as client:
+        client.query('Collection.create({ name: "T" })')
+    old, before = published(installed), (members.uids(), members.restarts())
+
+    installed.cluster.kubectl("delete", "secret", "orders-ca", "-n", installed.namespace)
+    topology.await_true("the report", lambda: "rotate-ca" in str(installed.status()["conditions"]))
+    command = command.replace("NAMESPACE", "shop").replace("NAME", "orders")
+    code, output = Terminal(installed, tmp_path).run(command)
+
+    assert (0, True) == (code, "the CA is replaced" in output)
+    topology.await_stable(3)
+    assert old != published(installed)
+    assert before == (members.uids(), members.restarts())
+    with connect(installed) as client:
+        client.query("T.create({})")

@@ -7,6 +7,7 @@ import pytest
 from devcluster import deploy
 from devcluster.cluster import Cluster
 from devcluster.deploy import Database
+from devcluster.failures import CommandFailed
 from fauna_operator.model.conditions import find_condition
 from support.e2e.nodes import drain, node_of
 from support.e2e.topology import FAST_UPDATES, Topology, under_light_load
@@ -61,3 +62,24 @@ def test_evicted_leader_on_a_local_volume_is_replaced_once(installed: Database) 
         topology.await_stable(3)
         workload.run_until(writes=20)
     assert {leader, "orders-4"} == before.keys() ^ topology.voters().keys()
+
+
+def test_scale_up_that_waits_for_nodes_allows_one_drain(installed: Database) -> None:
+    topology, cluster = create(installed), installed.cluster
+    topology.await_stable(3)
+    first, second = (
+        node_of(installed, each)
+        for each in topology.voters().keys() - {topology.status()["leader"]}
+    )
+    used = {node_of(installed, each) for each in topology.voters()}
+    cluster.kubectl("cordon", *(set(cluster.node_names) - used))
+    topology.scale(5)
+    topology.await_true("the pending members", lambda: topology.status()["learners"] == 2)
+
+    drain(installed, first, seconds=100)
+    with pytest.raises(CommandFailed, match="disruption budget"):
+        drain(installed, second, seconds=3)
+
+    cluster.kubectl("uncordon", first)  # A pending member may get this node before the voter does.
+    topology.await_true("the voter", lambda: topology.status()["healthyVoters"] == 3)
+    assert ["orders-1", "orders-2", "orders-3"] == sorted(topology.voters())

@@ -194,3 +194,26 @@ def test_pods_and_jobs_that_cannot_run_are_reported(installed: Database, tmp_pat
     assert "quota" in files["events.json"]
     assert any(name.startswith("logs/fauna-operator") for name in files)
     assert installed.secret() not in "".join(files.values())
+
+
+def test_viewer_of_one_namespace_learns_that_the_status_is_stale(
+    installed: Database, tmp_path: Path
+) -> None:
+    cluster, where = installed.cluster, ("-n", installed.namespace)
+    installed.create(deploy.manifest(cluster, replicas=1))
+    installed.await_ready()
+    role = f"--clusterrole={installed.namespace}-fauna-operator-viewer"
+    cluster.kubectl("create", "rolebinding", "viewer", role, "--user=viewer", *where)
+    as_viewer = tmp_path / "kubectl"
+    as_viewer.write_text(f'#!/bin/sh\nexec {cluster.kubectl_program} --as viewer "$@"\n')
+    as_viewer.chmod(0o755)
+
+    def status() -> tuple[int, str]:
+        return plugin(installed, "--kubectl", str(as_viewer), "status", "orders")
+
+    assert 0 == status()[0]
+    cluster.kubectl("scale", "deployment/fauna-operator", "--replicas=0", *where)
+    wait_for("the warning", lambda: "is not running" in status()[1], seconds_max=TIMEOUT_S)
+    assert 1 == status()[0]
+    cluster.kubectl("scale", "deployment/fauna-operator", "--replicas=1", *where)
+    wait_for("the operator", lambda: status()[0] == 0, seconds_max=TIMEOUT_S)
