@@ -10,9 +10,16 @@ import msgspec
 
 from faunadb.api.endpoints.ansi import colored
 from faunadb.backoff import next_pause_s
-from faunadb.cli.output import ProgressLine, show_result
+from faunadb.cli.output import ProgressLine, echo, show_result
 from faunadb.cli.schema.client import Changes, SchemaChanged, SchemaClient, Staged
-from faunadb.cli.schema.directory import Files, check_targets, read_files, read_schema, write_file
+from faunadb.cli.schema.directory import (
+    Files,
+    check_targets,
+    read_files,
+    read_schema,
+    visible_name,
+    write_file,
+)
 
 POLL_S = 0.1
 POLL_MAX_S = 2.0
@@ -46,7 +53,11 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
             "pulling requires an admin secret. This secret cannot read roles and access providers, "
             "so a push of the pulled files would delete them."
         )
-    remote = listing.contents
+    remote = dict(listing.contents)
+    for name in listing.contents:
+        if (visible := visible_name(name, remote)) != name:
+            remote[visible] = remote.pop(name)
+            click.echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
     changed = sorted(name for name in {*local, *remote} if local.get(name) != remote.get(name))
     check_targets(directory, remote, changed)
     losses = [
@@ -57,9 +68,9 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
     _confirm(losses, is_confirmed=is_confirmed)
     for name in sorted(changed, key=remote.__contains__):  # A new name may differ only in case.
         write_file(directory / name, remote.get(name))
-        click.echo(f"{'Wrote' if name in remote else 'Deleted'} {directory / name}")
+        echo(f"{'Wrote' if name in remote else 'Deleted'} {directory / name}")
     if not changed:
-        click.echo(f"{directory} is up to date." if remote else "The schema is empty.")
+        echo(f"{directory} is up to date." if remote else "The schema is empty.")
     written = [name for name in changed if name in remote]
     show_result({"written": written, "deleted": [name for name in changed if name not in remote]})
 
@@ -70,11 +81,14 @@ def diff(
     files = read_schema(directory)
     style = "textual" if text else "semantic"
     preview = database.preview(files, style)
-    click.echo(colored(preview.diff, style) or "No differences.\n", nl=False)
+    if preview.diff:
+        _show_diff(preview.diff, style)
+    else:
+        echo("No differences.")
     _show_warnings(preview.warnings, shown=preview.diff)
-    _list("A push needs confirmation, because it would:", preview.confirmations)
+    _list("A push needs confirmation, because it would:", preview.confirm)
     if preview.staged_schema == "other":
-        click.echo(f"A push would be refused: {_OTHER_IS_STAGED}")
+        echo(f"A push would be refused: {_OTHER_IS_STAGED}")
     _list("A push would build in the background:", preview.builds)
     if fail_on_warnings:
         _reject_warnings(preview)
@@ -96,17 +110,17 @@ def push(
     preview = database.preview(files)
     if preview.staged_schema == "other":
         raise click.ClickException(_OTHER_IS_STAGED)
-    click.echo(colored(preview.diff, "semantic"), nl=False)
+    _show_diff(preview.diff)
     if fail_on_warnings:
         _reject_warnings(preview)
-    _confirm(preview.confirmations, is_confirmed=is_confirmed)
+    _confirm(preview.confirm, is_confirmed=is_confirmed)
     if only_stage:
         database.update(files, preview.version, staged=True)
         _show_status(database.staged(), database.builds())
         show_result({"outcome": "staged", **_changes(preview)})
     elif preview.builds or preview.staged_schema == "same":
         database.update(files, preview.version, staged=True)
-        click.echo("The schema is staged, and will be committed when its indexes are built.")
+        echo("The schema is staged, and will be committed when its indexes are built.")
         staged = _await_push(database, files, preview)
         try:
             _approve(staged, preview, is_confirmed=is_confirmed, fail_on_warnings=fail_on_warnings)
@@ -147,7 +161,7 @@ def _approve(staged: Staged, shown: Changes, *, is_confirmed: bool, fail_on_warn
     _show_warnings(staged.warnings, shown="\n".join(shown.warnings))
     if fail_on_warnings:
         _reject_warnings(staged)
-    added = [each for each in staged.confirmations if each not in shown.confirmations]
+    added = [each for each in staged.confirm if each not in shown.confirm]
     _confirm(added, is_confirmed=is_confirmed)
 
 
@@ -179,9 +193,9 @@ def _check_duplicates(database: SchemaClient, shown: Changes, *, is_confirmed: b
 
 def status(database: SchemaClient) -> None:
     staged = database.staged()
-    click.echo(colored(staged.diff, "semantic"), nl=False)
+    _show_diff(staged.diff)
     _show_warnings(staged.warnings)
-    _list("A commit needs confirmation, because it would:", staged.confirmations)
+    _list("A commit needs confirmation, because it would:", staged.confirm)
     _show_status(staged, builds := database.builds())
     _list(_FAILED_INDEXES, failed_indexes := database.failed_indexes())
     failure = staged.pending_summary if staged.status == "failed" else None
@@ -198,9 +212,9 @@ def status(database: SchemaClient) -> None:
 
 def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool) -> None:
     shown = _require_staged(database)
-    click.echo(colored(shown.diff, "semantic"), nl=False)
+    _show_diff(shown.diff)
     _show_warnings(shown.warnings)
-    _confirm(shown.confirmations, is_confirmed=is_confirmed)
+    _confirm(shown.confirm, is_confirmed=is_confirmed)
     staged = _await_builds(database) if shown.status == "pending" else shown
     if (staged.diff, staged.destructive) != (shown.diff, shown.destructive):
         raise SchemaChanged
@@ -215,7 +229,7 @@ def commit(database: SchemaClient, *, is_confirmed: bool, fail_on_warnings: bool
 def abandon(database: SchemaClient) -> None:
     staged = _require_staged(database)
     database.abandon(staged.version)
-    click.echo(colored(staged.diff, "semantic"), nl=False)
+    _show_diff(staged.diff)
     text = "The staged schema was abandoned. The active schema is unchanged."
     show_result({"outcome": "abandoned", **_changes(staged)}, text)
 
@@ -224,7 +238,7 @@ def _changes(source: Changes) -> dict[str, object]:
     return {
         "diff": source.diff,
         "destructive": source.destructive,
-        "confirm": source.confirmations,
+        "confirm": source.confirm,
         "warnings": source.warnings,
     }
 
@@ -233,7 +247,7 @@ def _show_warnings(warnings: Sequence[str], *, shown: str = "") -> None:
     """Print the warnings that are not part of the text `shown`, such as a semantic diff."""
     for warning in warnings:
         if warning not in shown:
-            click.echo(f"warning: {warning}")
+            echo(f"warning: {warning}")
 
 
 def _reject_warnings(source: Changes) -> None:
@@ -254,11 +268,11 @@ def _require_staged(database: SchemaClient) -> Staged:
 
 def _show_status(staged: Staged, builds: Sequence[str]) -> None:
     if staged.status == "none":
-        click.echo("No schema is staged.")
+        echo("No schema is staged.")
     else:
-        click.echo(f"Staged schema: {staged.status}. {_NEXT_STEPS[staged.status]}")
+        echo(f"Staged schema: {staged.status}. {_NEXT_STEPS[staged.status]}")
     if staged.status == "failed":
-        click.echo(staged.pending_summary, nl=False)
+        echo(staged.pending_summary, nl=False)
     _list("Index builds:", builds)
     _list(_DUPLICATES, [*map(str, staged.duplicates)])
 
@@ -293,7 +307,7 @@ def _await(database: SchemaClient, is_pending: Callable[[], bool], advice: str) 
 
 def _list(title: str, items: Sequence[str], *, err: bool = False) -> None:
     if items:
-        click.echo("\n".join([title, *(f"  - {item}" for item in items)]), err=err)
+        echo("\n".join([title, *(f"  - {item}" for item in items)]), err=err)
 
 
 def _confirm(losses: Sequence[str], *, is_confirmed: bool) -> None:
@@ -305,3 +319,7 @@ def _confirm(losses: Sequence[str], *, is_confirmed: bool) -> None:
         raise click.ClickException("nothing was changed. To confirm, run the command with --yes.")
     if not click.confirm("Continue?", err=True):
         raise click.ClickException("nothing was changed.")
+
+
+def _show_diff(text: str, style: str = "semantic") -> None:
+    echo(text.replace("\r\n", "\n"), nl=False, paint=lambda escaped: colored(escaped, style))

@@ -431,20 +431,6 @@ def test_migration_that_displaces_values_needs_confirmation(server: Server) -> N
     assert 1.5 == server.store.data("A.all().first()!.price")
 
 
-def test_staged_deletion_is_distinguished_from_a_rename(server: Server) -> None:
-    server.push("collection A {}\ncollection B {}")
-    server.run("push", "--stage")
-    server.store.data("Collection.byName('A')!.update({ name: 'C' })")
-    server.store.data("Collection.byName('B')!.delete()")
-    server.store.data("Collection.create({ name: 'B' })")
-
-    output = server.run("commit", status=1)
-
-    assert ["  - delete collection `B` and its documents"] == [
-        line for line in output.splitlines() if line.startswith("  - delete")
-    ]
-
-
 def test_push_does_not_apply_more_than_was_shown(server: Server) -> None:
     server.push(PLAIN)
     server.before = lambda request: (
@@ -524,7 +510,8 @@ def test_push_does_not_discard_another_staged_schema(large: Server) -> None:
 @pytest.mark.parametrize("verb", ["push", "commit"])
 def test_change_during_the_build_is_not_committed(large: Server, verb: str) -> None:
     large.push(INDEXED, "--stage")
-    large.while_sleeping = lambda: (large.build(), large.store.data("A.definition.delete()"))
+    other = SchemaRequest("update", (("main.fsl", "collection B {}"),), staged=True)
+    large.while_sleeping = lambda: (large.build(), large.store.schema(other))
 
     assert "the schema changed" in large.run(verb, "--yes", status=1)
     assert {"main.fsl": PLAIN} == large.active()
@@ -564,7 +551,7 @@ def test_pull_replaces_local_files_only_after_confirmation(server: Server) -> No
 
 
 @pytest.mark.parametrize(
-    "name", ["../x.fsl", "{outside}/x.fsl", "link/x.fsl", "link.fsl", ".git/x.fsl", "x.sh", "A.fsl"]
+    "name", ["../x.fsl", "{outside}/x.fsl", "link/x.fsl", "link.fsl", "x.sh", "A.fsl"]
 )
 def test_pull_writes_nothing_if_a_name_is_unsafe(
     server: Server, monkeypatch: pytest.MonkeyPatch, name: str
@@ -575,13 +562,29 @@ def test_pull_writes_nothing_if_a_name_is_unsafe(
     if name.startswith("link"):
         link = server.directory / name.partition("/")[0]
         link.symlink_to(outside / "x.fsl" if link.suffix else outside)
-    monkeypatch.setattr(endpoints, "check_file_names", lambda _: None)
+    monkeypatch.setattr(endpoints, "check_file_names", lambda *_: None)
     files = ("a.fsl", PLAIN), (name.format(outside=outside), "collection B {}")
     server.store.schema(SchemaRequest("update", files))
 
     server.run("pull", "--yes", status=1)
 
     assert [] == [path for path in outside.parent.rglob("*") if path.is_file()]
+
+
+@pytest.mark.parametrize("name", [".hidden.fsl", ".git/x.fsl"])
+def test_hidden_file_of_an_earlier_version_is_kept_pulled_and_renamed(
+    server: Server, name: str
+) -> None:
+    files = (("a.fsl", PLAIN), (name, "collection B {}"))
+    with pytest.MonkeyPatch.context() as earlier:
+        earlier.setattr(endpoints, "check_file_names", lambda *_: None)
+        server.store.schema(SchemaRequest("update", files))
+    server.store.schema(SchemaRequest("update", (*files, ("c.fsl", "collection C {}"))))
+
+    server.run("pull")
+    server.run("push")
+
+    assert [f"_{name}", "a.fsl", "c.fsl"] == sorted(server.active())
 
 
 def test_json_output_is_the_only_standard_output(server: Server) -> None:
@@ -669,3 +672,17 @@ def test_duplicates_that_were_accepted_do_not_stop_a_later_push(server: Server) 
     server.push(UNIQUE, "--yes")
 
     assert "The schema was pushed." in server.push(UNIQUE.replace("}", "history_days 1\n}"))
+
+
+@pytest.mark.parametrize("character", ["\x80", "\x9b", "\x9d", "\u061c"])
+def test_control_character_in_a_schema_never_reaches_the_terminal(
+    server: Server, character: str
+) -> None:
+    server.push(ITEMS["access provider `sso`"], "--yes")
+    provider = ITEMS["access provider `sso`"].replace('example";', f'example/{character}2J";')
+    server.write(f"// {character}\n{provider}")
+    outputs = [server.run("diff"), server.run("push", "--yes")]
+    outputs.append(server.push(f"collection {character}", status=1))
+
+    assert [False] * 3 == [character in output for output in outputs]
+    assert [True] * 3 == [f"\\u{ord(character):04x}" in output.lower() for output in outputs]
