@@ -157,3 +157,24 @@ def test_cluster_heals_without_a_lost_zone_and_one_command_spreads_it_again(site
         load.run_until(writes=20)
 
     assert SPREAD == sorted(site.zones().values())
+
+
+def test_only_member_that_the_scheduler_rejects_returns_and_moves(site: Site) -> None:
+    """The operator has no model of a spread constraint, which excludes a node without the label."""
+    site.create(1)
+    cluster, rack = site.database.cluster, "example.com/rack"
+    old = node_of(site.database, "orders-1")
+    constraint = {"topologyKey": rack, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+
+    site.topology.edit(
+        podTemplates={"member": {"spec": {"topologySpreadConstraints": [constraint]}}}
+    )
+    site.until("the return", lambda: "revert the change" in site.message(ConditionType.READY))
+    assert old == node_of(site.database, "orders-1")
+
+    cluster.kubectl("label", "node", new := min(set(cluster.node_names) - {old}), f"{rack}=1")
+    try:
+        site.await_stable(1, without="orders-1")
+    finally:
+        cluster.kubectl("label", "node", new, f"{rack}-")
+    assert new == node_of(site.database, "orders-2")

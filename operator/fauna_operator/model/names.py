@@ -44,6 +44,8 @@ AVOIDED_ZONES = f"{GROUP}/avoided-zones"  # on a pod: the zones ruled out for it
 ANY_ZONE = f"{GROUP}/any-zone"  # on a PVC: "true" while its member may use a zone that is full
 # On a PVC: the hash of the template with which its member has waited in vain for an autoscaler.
 NO_NODE_ADDED = f"{GROUP}/no-node-added"
+# On a PVC: the hash of the template with which the scheduler found no node for its member.
+REJECTED_TEMPLATE = f"{GROUP}/rejected-template"
 # On the operator's Lease: the `digest` of each watched namespace, with commas, or "" for all.
 WATCHED = f"{GROUP}/watched-namespaces"
 FOR_DRAIN = f"{GROUP}/for-drain"  # on a PVC: "true" if its member replaces one on a drained node

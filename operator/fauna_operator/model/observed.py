@@ -153,6 +153,7 @@ class Pvc(msgspec.Struct, frozen=True):
     volume_name: str = ""  # of its PersistentVolume; "" until it has one
     any_zone: bool = False  # the scheduler has found no node in the zones that were preferred
     no_node_added: str = ""  # the template for which those zones had no node, even after a wait
+    rejected_template: str = ""  # the template with which its restarted member found no node
     # The next two are read only while the member may need another node; see `observe/nodes.py`.
     affinity: NodeAffinity | None = None  # of its volume; None if unknown
     nodes: tuple[str, ...] | None = None  # that a local volume is pinned to; otherwise None

@@ -461,12 +461,13 @@ class ClusterReconciler(Reconciler):
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
         is_waiting = (decision.waiting or unready) and not decision.awaits_scheduler
-        if desired.spec.scheduling.zone_spread == "Preferred" and not desired.spec.paused:
-            is_waiting |= any(  # A repair soon gives up a full zone.
-                pod.unschedulable and pod.avoided_zones
-                for pod in observed.inventory.pods
-                if observed.unready_s.get(pod.uid, 0.0) <= TERMINATION_S_MAX
-            )
+        # Some of them soon give up a preferred zone, or return to the last good template.
+        good = observed.inventory.templates.good
+        is_waiting |= not desired.spec.paused and any(
+            pod.avoided_zones or good not in ("", pod.template_hash)
+            for pod in observed.inventory.pods
+            if pod.unschedulable and observed.unready_s.get(pod.uid, 0.0) <= TERMINATION_S_MAX
+        )
         if is_waiting or observed.is_changing_role or unconfirmed_members(observed):
             return WAITING_S
         delay_s = ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S

@@ -163,6 +163,7 @@ def pvc(item: Object) -> Pvc:
         volume_name=item["spec"].get("volumeName", ""),
         any_zone=annotation(item, names.ANY_ZONE) == "true",
         no_node_added=annotation(item, names.NO_NODE_ADDED),
+        rejected_template=annotation(item, names.REJECTED_TEMPLATE),
     )
 
 

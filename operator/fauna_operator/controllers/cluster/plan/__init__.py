@@ -129,6 +129,7 @@ RULES = (
     # Precedes every promotion, after which the member on that node could no longer give way.
     Rule("reclaim_node", scheduling.reclaim_node, uses_node_list=True),
     Rule("redirect_pending_pods", zones.redirect_pending_pods, uses_node_list=True),
+    Rule("record_rejections", scheduling.record_rejections, uses_node_list=True),
     # Runs without a leader, because a full disk may be the reason that there is none.
     Rule("resize_pvcs", resources.resize_pvcs),
     Rule("modify_pvcs", resources.modify_pvcs),

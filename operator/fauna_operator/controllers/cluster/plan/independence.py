@@ -70,6 +70,7 @@ INDEPENDENCE = {
     "check_images": Independence("the check of new images", is_preparation=True),
     "reclaim_node": Independence("the return of the voter to its node"),
     "redirect_pending_pods": Independence("the start of the member in another zone"),
+    "record_rejections": Independence("the return of the member to its previous template"),
     "resize_pvcs": Independence("the expansion of volumes"),
     "modify_pvcs": Independence("the new attributes of volumes"),
     # A rolling update moves the leader, and the leader Service could not follow.

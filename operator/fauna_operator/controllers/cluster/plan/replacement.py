@@ -71,7 +71,7 @@ def free_node(view: View) -> Outcome:
     victim = lost[0][0].id if (lost := lost_voters(view)) else roster.outgoing(view)
     pending = view.observed.pod(learners[-1].id)
     makes_room = view.placement.suits_own_node(victim, pending.avoided_zones if pending else ())
-    may_leave = makes_room and victim != drained_member(view)
+    may_leave = makes_room and victim != drained_member(view) and not view.was_rejected(victim)
     own = view.observed.pod(victim)
     if (
         not victim

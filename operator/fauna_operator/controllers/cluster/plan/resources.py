@@ -329,7 +329,8 @@ def delete_broken_pods(view: View) -> Outcome:
 
 
 def _is_current(view: View, pod: Pod) -> bool:
-    return pod.template_hash == view.hash_of(view.template_for(pod.member_id))
+    template = view.fallback(pod.member_id) or view.template_for(pod.member_id)
+    return pod.template_hash == view.hash_of(template)
 
 
 def _would_be_updated(view: View, pod: Pod) -> bool:

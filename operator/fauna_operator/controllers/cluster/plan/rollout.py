@@ -173,6 +173,8 @@ def roll_out(view: View) -> Outcome:
             return Outcome(
                 (*evict_unschedulable_new_members(view, victim), _delete(victim, target_hash))
             )
+    if any(view.was_rejected(peer.id) for peer in view.configuration.members):
+        return NOTHING  # until its successor shows that the template can run at all
     leader = view.observed.leader
     assert leader is not None, "require_leader runs first"
     voters = {peer.id for peer in view.configuration.voters}

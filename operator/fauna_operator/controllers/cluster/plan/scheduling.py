@@ -6,17 +6,21 @@ deleted, and the cluster would trade a voter for an empty member. A rule that de
 therefore also deletes the unschedulable pods of new members. They are recreated once all other
 members have a node. If something else deletes a voter's pod, `reclaim_node` takes the node back.
 
-Note: an unschedulable member that has run before is treated differently. The new template may be
-unsatisfiable, and continuing the rollout would take down another voter.
+An unschedulable member that has run before is treated differently. `Placement` cannot know every
+reason for which the scheduler rejects a new template, so `record_rejections` takes the scheduler's
+answer. That member returns to the last good template, and then moves with a successor.
 """
 
+from fauna_operator.controllers.cluster.placement import Placement
 from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod
-from fauna_operator.model.actions import Delete
+from fauna_operator.model.actions import Annotate, Delete
+from fauna_operator.model.names import REJECTED_TEMPLATE
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 
 RESCHEDULE_S_MAX = 120.0  # time allowed for a pod to terminate and be scheduled again
+REJECTED_S_MIN = 10.0  # the scheduler's longest backoff, after which it has tried again
 
 
 def is_new(view: View, member_id: int) -> bool:
@@ -77,6 +81,27 @@ def _needs_node(view: View, member_id: int) -> bool:
         if member_id in view.unfit_members:
             return False  # its pod fits no node
     return not view.placement.has_stranded_volume(member_id)
+
+
+def record_rejections(view: View) -> Outcome:
+    """Mark the PVC of a member that has data, but no node for a new template. Needs no leader."""
+    observed = view.observed
+    if any(pod.deleting and observed.node_is_ready(pod) for pod in observed.inventory.pods):
+        return NOTHING  # a node is about to become free
+    actions = []
+    for pod in observed.member_pods:
+        is_due = pod.unschedulable and observed.unready_s.get(pod.uid, 0.0) >= REJECTED_S_MIN
+        if not is_due or is_new(view, pod.member_id) or view.was_rejected(pod.member_id):
+            continue
+        pvc, good = observed.pvc(pod.member_id), view.last_good
+        if not (pvc and good and pod.template_hash == view.target_hash != view.hash_of(good)):
+            continue
+        # If no node suits the last good template either, as in a drain, it would not help.
+        if pvc.affinity is None or Placement(good, observed).nodes_for(pod.member_id):
+            target = ("PersistentVolumeClaim", pvc.name, pvc.uid, pvc.resource_version)
+            why = f"unschedulable with the new template: {pod.unschedulable}"
+            actions.append(Annotate(*target, {REJECTED_TEMPLATE: pod.template_hash}, why=why))
+    return Outcome(tuple(actions))
 
 
 def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ...]:

@@ -274,6 +274,8 @@ class View:
 
         The only voter never takes its volume along, because a successor avoids the outage.
         """
+        if self.was_rejected(pod.member_id):
+            return False
         placement = self.placement
         node = self.observed.node(pod.node)
         if node is None or not node.ready or pod.deleting:
@@ -292,16 +294,24 @@ class View:
         can_leave = pvc is not None and pvc.affinity is not None and not is_only
         return can_leave and bool(placement.nodes_for(pod.member_id, avoided))
 
+    def was_rejected(self, member_id: int) -> bool:
+        """Return whether the scheduler has found no node for a member with the new template."""
+        pvc = self.observed.pvc(member_id)
+        is_new_template = self.target_hash != self.observed.inventory.templates.good
+        return pvc is not None and is_new_template and pvc.rejected_template == self.target_hash
+
     def fallback(self, member_id: int) -> Desired | None:
         """Return the last good state if only that has a node for a member that needs one."""
         pod = self.observed.pod(member_id)
         pvc = self.observed.pvc(member_id)
-        if pvc is None or pvc.affinity is None or pvc.quarantined or (pod is not None and pod.node):
+        if pvc is None or pvc.quarantined or (pod is not None and pod.node):
             return None
         good = self.last_good
         if good is None or self.hash_of(good) == self.target_hash:
             return None
-        if self.placement.nodes_for(member_id):
+        if self.was_rejected(member_id):
+            return good
+        if pvc.affinity is None or self.placement.nodes_for(member_id):
             return None
         return good if Placement(good, self.observed).nodes_for(member_id) else None
 
