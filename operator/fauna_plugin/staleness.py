@@ -35,23 +35,23 @@ def operator_warning(kubectl: Kubectl, cluster: Object) -> str:
         lease = scoped.get(LEASE, name)
         is_running = _is_recent(lease["spec"]) or _is_renewed(scoped, lease)
     except NotFound:
-        return f"The status above is stale: {subject} has no Lease. Install the operator again."
+        return f"The status is stale: {subject} has no Lease. Install the operator again."
     except Refused as refused:
         return (
-            f"The status above may be stale, because the Lease of {subject} cannot be read. Check "
+            f"The status may be stale, because the Lease of {subject} cannot be read. Check "
             f"that it is installed, and that its rbac.leaseReaders includes you. {refused}"
         )
     if not is_running:
         describe = ("describe", "pods", "-l", "app.kubernetes.io/name=fauna-operator")
         return (
-            f"The status above is stale: {subject} is not running. It last renewed its Lease at "
+            f"The status is stale: {subject} is not running. It last renewed its Lease at "
             f"{lease['spec'].get('renewTime')}. To find the cause, run: "
             f"{scoped.command_line(*describe)}"
         )
     own = cluster["metadata"]["namespace"]
     watched = lease["metadata"].get("annotations", {}).get(names.WATCHED)
     if watched and names.digest(own) not in watched.split(","):
-        return f"The status above is stale: add {own} to the watchNamespaces of {subject}."
+        return f"The status is stale: add {own} to the watchNamespaces of {subject}."
     return ""
 
 
@@ -76,7 +76,7 @@ def quorum_warning(kubectl: Kubectl, cluster: Object) -> str:
         ready = sum(map(is_ready, kubectl.find("pods", selector)))
         if voters and output.is_available(cluster) and ready <= voters // 2:
             return (
-                f"The status above is out of date: {ready} member pods are Ready, and a quorum "
+                f"The status is out of date: {ready} member pods are Ready, and a quorum "
                 f"requires {voters // 2 + 1}. Run this command again in a few seconds."
             )
     return ""

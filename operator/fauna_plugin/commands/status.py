@@ -39,6 +39,8 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
             _fail_if_stale(staleness.operator_warning(kubectl, each))
         return
     if wait:
+        if stale := staleness.operator_warning(kubectl, kubectl.get(CLUSTER, name)):
+            click.echo(stale, err=True)  # The operator may be about to start.
         wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready_or_hibernated)
     cluster = kubectl.get(CLUSTER, name)
     try:
