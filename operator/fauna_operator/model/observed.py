@@ -15,7 +15,7 @@ import msgspec
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster.role import ClusterRole, RoleFencing
 from fauna_operator.model.api.cluster.spec import Spec
-from fauna_operator.model.api.cluster.status import ClusterStatus
+from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
@@ -152,6 +152,8 @@ class Pvc(msgspec.Struct, frozen=True):
     delete_after: float = 0.0  # end of the quarantine; 0 keeps the PVC indefinitely
     volume_name: str = ""  # of its PersistentVolume; "" until it has one
     any_zone: bool = False  # the scheduler has found no node in the zones that were preferred
+    no_node_added: str = ""  # the template for which those zones had no node, even after a wait
+    rejected_template: str = ""  # the template with which its restarted member found no node
     # The next two are read only while the member may need another node; see `observe/nodes.py`.
     affinity: NodeAffinity | None = None  # of its volume; None if unknown
     nodes: tuple[str, ...] | None = None  # that a local volume is pinned to; otherwise None
@@ -458,7 +460,8 @@ class Inventory(msgspec.Struct, frozen=True):
     certificates: Mapping[int, Certificate] = {}  # by member ID
     client_certificates: Mapping[str, Certificate] = {}  # by role
     certificate_users: tuple[CertificateUser, ...] = ()
-    ca: Authorities | None = None  # None if the CA Secret is missing or unreadable
+    ca: Authorities | None = None  # None if the CA Secret is missing or damaged
+    ca_version: str = ""  # the resourceVersion of that Secret; "" if it is missing
     # The Secrets of FaunaDatabases that lack the new CA. Read only until that CA is published.
     outdated_key_secrets: tuple[str, ...] = ()
     root_secret: RootSecretState = RootSecretState()
@@ -545,10 +548,17 @@ class Observed(msgspec.Struct, frozen=True):
     @property
     def member_pods(self) -> list[Pod]:
         """The pods, without the terminating ones of removed members. On a dead node, those stay."""
-        if (configuration := self.configuration) is None:
-            return list(self.inventory.pods)
-        members = {peer.id for peer in configuration.members}
-        return [pod for pod in self.inventory.pods if not pod.deleting or pod.member_id in members]
+        return [p for p in self.inventory.pods if not (p.deleting and self.has_left(p.member_id))]
+
+    def has_left(self, member_id: int) -> bool:
+        """Return whether an ID is outside the configuration, or without a leader, was removed."""
+        if (configuration := self.configuration) is not None:
+            return all(peer.id != member_id for peer in configuration.members)
+        last = internal(self.status).get("configuration", {})
+        members = (*last.get("voters", ()), *last.get("learners", ()))
+        return (
+            "voters" in last and member_id <= last["highestMemberID"] and member_id not in members
+        )
 
     def pod(self, member_id: int) -> Pod | None:
         """Return a member's pod, or None if it has none."""

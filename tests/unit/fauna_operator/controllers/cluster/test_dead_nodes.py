@@ -9,7 +9,7 @@ import pytest
 from fauna_operator.model.nodes import OUT_OF_SERVICE_TAINT
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, conditions
-from support.k8s.zoned_cluster import ZONE, ZonedEnvironment, started
+from support.k8s.zoned_cluster import PVC, ZONE, ZonedEnvironment, started
 
 READY = ("True", "AllMembersReady")
 UPDATE = {"tag": "next"}
@@ -61,6 +61,23 @@ def test_lost_zone_is_not_blamed_on_the_change_that_gives_it_up(storage: str) ->
     assert READY == conditions(env)["Ready"]
     assert 3 == env.status["updatedReplicas"]
     assert 0 == env.tolerance_min
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["local", "driver"])
+def test_deleted_node_counts_as_gone_while_its_pod_is_still_ready(storage: str) -> None:
+    env = started(storage=storage)
+    name = env.node_of(3)["metadata"]["name"]
+    del env.objects["Node", name]
+    env.dead_nodes.add(name)
+    operator = env.operator()
+
+    env.settle(50, operator)
+    assert "local volume of orders-3 no longer exists" in env.condition("Degraded")["message"]
+    assert 3 == env.highest_member_id
+
+    env.settle(15, operator)
+    assert [1, 2, 4] == sorted(env.voters)
 
 
 @pytest.mark.slow
@@ -118,6 +135,36 @@ def test_stuck_pod_of_a_removed_member_is_no_member_and_awaits_no_update() -> No
 
     assert "pendingUpdate" not in env.status
     assert (3, 3) == (env.status["replicas"], env.status["updatedReplicas"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_pvc_deleted", [False, True])
+def test_stuck_pod_of_a_removed_member_does_not_prevent_hibernation(is_pvc_deleted: bool) -> None:
+    env = with_stuck_pod()
+    (stuck,) = env.stranded_pods()
+    if is_pvc_deleted:
+        env._terminate(env.objects[PVC, f"data-{stuck['metadata']['name']}"])
+
+    env.edit(hibernated=True)
+    env.settle()
+    assert ("Hibernated", 0) == (env.status["phase"], env.status["replicas"])
+    assert ("False", "Hibernated") == conditions(env)["Degraded"]
+
+    env.edit(hibernated=False)
+    env.settle()
+    assert READY == conditions(env)["Ready"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("member_id", [3, 4], ids=["voter", "read replica"])
+def test_hibernation_waits_for_a_member_that_may_still_run(member_id: int) -> None:
+    env = started(replicas=4)
+    env.fail_node(env.node_of(member_id))
+
+    env.edit(hibernated=True)
+    env.settle()
+
+    assert "Stopping" == env.status["phase"]
 
 
 @pytest.mark.slow
