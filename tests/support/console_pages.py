@@ -113,3 +113,19 @@ def download(tab: Tab, kind: str) -> str:
     with tab.page.expect_download() as started:
         tab.dialog.get_by_role("button", name=kind).click()
     return started.value.path().read_bytes().decode("utf-8-sig")
+
+
+def edit(tab: Tab, label: str, old: str, new: str) -> None:
+    """Select the first `old` of an editor by searching for it, and type `new` in its place."""
+    select(tab, label, old)
+    tab.page.keyboard.insert_text(new)
+
+
+def select(tab: Tab, label: str, text: str) -> None:
+    tab.editor(label).press("ControlOrMeta+Home")
+    tab.editor(label).press("ControlOrMeta+f")
+    tab.page.keyboard.press("ControlOrMeta+a")
+    tab.page.keyboard.type(text)
+    tab.page.keyboard.press("Enter")
+    tab.page.keyboard.press("Escape")
+    expect(tab.editor(label)).to_be_focused()

@@ -5,10 +5,21 @@
 import { FaunaError, QueryError } from "faunadb-client";
 
 import { exampleDocument, fieldsIn, pathText, storedDocument } from "../browse/fields";
-import type { IndexShape, Outline } from "../browse/selection";
-import { fieldsOf, int, itemsOf, tagged, textOf, type Fields, type Value } from "../values/value";
-import { isTimeout, isTransient, type Client, type ReadOptions } from "./client";
+import type { Failure } from "../browse/failures";
+import { setText, type IndexShape, type Outline, type Selection } from "../browse/selection";
+import { moduleText } from "../values/format";
+import { fieldsOf, int, itemsOf, textOf, type Fields, type Value } from "../values/value";
+import { isEvaluationError, isTransient, type Client, type ReadOptions } from "./client";
+import {
+  documentOf,
+  findFailures,
+  idsIn,
+  inParts,
+  withComputed,
+  withoutFailures,
+} from "./failures";
 import { changeSchema, readActive, readIndexes, type IndexedField } from "./schema";
+import { STORED_FUNCTIONS } from "./stored";
 
 export const PAGE_SIZE = 50;
 const SAMPLE_SIZE = 20; // from each end of a collection
@@ -34,13 +45,14 @@ export async function readDefinitions(client: Client, name: string) {
 
 export async function readOutline(client: Client, name: string): Promise<Outline> {
   // A whole document would include its computed fields, each of which can run a subquery.
-  const query = `let all = Collection(name).all()
-    all.reverse().take(size).toArray().concat(all.take(size).toArray()) { ts, ttl, data }`;
+  const query = `${STORED_FUNCTIONS} let all = Collection(name).all()
+    all.reverse().take(size).toArray().concat(all.take(size).toArray()).map(versionOf)`;
   const args = { name, size: int(SAMPLE_SIZE) };
   const [{ stored, computed }, indexes, sample] = await Promise.all([
     readDefinitions(client, name),
     readIndexes(client, name).catch(otherwise([])),
     client.read(query, args, { timeoutMs: SAMPLE_TIMEOUT_MS }).catch(otherwise([])),
+    requireCollection(client, name),
   ]);
   const names = [...computed.keys()];
   const documents = itemsOf(sample).map((each) => storedDocument(fieldsOf(each), names));
@@ -48,59 +60,66 @@ export async function readOutline(client: Client, name: string): Promise<Outline
   return { name, fields, computed: names, indexes };
 }
 
+async function requireCollection(client: Client, name: string) {
+  await client.read("Collection(name); null", { name }).catch((error) => {
+    if (!isEvaluationError(error)) throw error;
+    throw new Error(
+      `This database has no collection named ${name}. It may have been deleted or renamed.`,
+    );
+  });
+}
+
 export interface DocumentPage {
   /** The documents of a page, and the first document of the next page. */
   documents: Value[];
-  /** The error of each document whose computed fields fail, by ID. It has only its stored fields. */
-  failures: Map<string, Error>;
+  /** The failing computed fields that the selection must avoid. */
+  avoided: Failure[];
+  /** Those and the failing fields of the page. */
+  failures: Failure[];
 }
 
 /** Read one page. A cursor would keep showing the time of the first, and hide the user's changes. */
 export async function readPage(
   client: Client,
-  outline: Outline,
-  set: string,
+  known: Outline,
+  selection: Selection,
   page: number,
   signal: AbortSignal,
 ): Promise<DocumentPage> {
+  const { name } = known;
   const skipped = page ? `.drop(${page * PAGE_SIZE})` : "";
-  const query = `${set}${skipped}.take(${PAGE_SIZE + 1}).toArray()`;
-  const read = (text: string) => client.read(text, {}, { signal, isChecked: true });
+  const read = async (avoided: Failure[], step: string) => {
+    const query = `${setText(selection, known, avoided)}${skipped}.take(${PAGE_SIZE + 1})${step}.toArray()`;
+    return itemsOf(await client.read(query, {}, { signal, isChecked: true }));
+  };
+  let outline: Outline;
   try {
-    return { documents: itemsOf(await read(query)), failures: new Map() };
+    return { documents: await read([], ""), avoided: [], failures: [] };
   } catch (error) {
+    if (error instanceof QueryError && error.status === 400) await requireCollection(client, name);
     if (!isEvaluationError(error)) throw error;
-    return readSingly(client, outline, itemsOf(await read(`${query}.map(.id)`)), signal);
+    outline = await withComputed(client, known, error, signal);
   }
-}
 
-const isEvaluationError = (error: unknown): error is QueryError =>
-  error instanceof QueryError && error.status === 400 && !isTimeout(error);
-
-async function readSingly(client: Client, outline: Outline, ids: Value[], signal: AbortSignal) {
-  const failures = new Map<string, Error>();
+  let avoided: Failure[] = [];
+  const ids = await read([], ".map(.id)").catch(async (error) => {
+    if (!isEvaluationError(error)) throw error;
+    const all = idsIn(client, `${moduleText(name)}.all()`, signal);
+    avoided = await findFailures(client, outline, all, signal);
+    return read(avoided, ".map(.id)");
+  });
+  const failures = await findFailures(client, outline, [ids], signal);
+  const found = "ids.map(id => Collection(name).byId(id)).where(.exists())";
+  const query = withoutFailures(found, outline, failures);
   const documents: Value[] = [];
-  for (const id of ids) {
-    const read = (projection: string) =>
-      client.read(
-        `Collection(name).byId(id) ${projection}`,
-        { name: outline.name, id },
-        { signal },
-      );
-    try {
-      documents.push(await read(""));
-    } catch (error) {
-      if (!isEvaluationError(error)) throw error;
-      failures.set(textOf(id), error);
-      const stored = fieldsOf(await read("{ id, ts, ttl, data }").catch(otherwise(null)));
-      const fields = storedDocument(stored.set("id", id), outline.computed);
-      if (fieldsOf(fields.get("data")).size === 0) fields.delete("data");
-      const identity = { collection: outline.name, by: "id" as const, key: textOf(id) };
-      documents.push({ kind: "doc", identity, fields });
-    }
+  // The documents may also be too large for one response.
+  for await (const part of inParts(ids, (some) =>
+    client.read(query, { name, ids: some }, { signal }),
+  )) {
+    if ("error" in part) throw part.error;
+    documents.push(...itemsOf(part.result).map((row) => documentOf(row, outline, failures)));
   }
-  // A reference stands for a document that was deleted meanwhile.
-  return { documents: documents.filter((each) => tagged(each)?.kind === "doc"), failures };
+  return { documents, avoided, failures: avoided.length ? avoided : failures };
 }
 
 export async function readCount(client: Client, set: string, options: ReadOptions) {

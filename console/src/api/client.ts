@@ -6,17 +6,20 @@ import {
   Cancelled,
   Client as Connection,
   DeadlineExceeded,
-  EventSourceToken,
   OutcomeUnknown,
   Query,
+  QueryError,
+  Unauthorized,
   Unavailable,
+  type EventSourceToken,
+  type FeedOptions,
   type QueryOptions,
   type RequestOptions,
   type Result,
   type StreamOptions,
 } from "faunadb-client";
 
-import { decode, encode, textOf, type Value } from "../values/value";
+import { decode, encode, type Value } from "../values/value";
 
 const TIMEOUT_MS = 30_000;
 const SCHEMA_CHANGE_TIMEOUT_MS = 60_000;
@@ -31,7 +34,19 @@ export interface ReadOptions extends Pick<QueryOptions, "signal" | "timeoutMs"> 
 
 export const isCancellation = (error: unknown) => error instanceof Cancelled;
 export const isTimeout = (error: unknown): boolean => error instanceof DeadlineExceeded;
+export const isEvaluationError = (error: unknown): error is QueryError =>
+  error instanceof QueryError &&
+  error.status === 400 &&
+  !["invalid_query", "invalid_request"].includes(error.code);
+export const isRefusal = (error: unknown) =>
+  error instanceof Unauthorized || (error instanceof QueryError && error.status === 403);
 export const isTransient = (error: unknown) => error instanceof Unavailable;
+
+/** Return the computed field in which a query has failed, if any. */
+export function failingFieldOf({ summary }: QueryError) {
+  const [, collection, field] = /^at \*computed_field:(\w+):(.+)\*:/m.exec(summary) ?? [];
+  return field ? { collection, field } : undefined;
+}
 
 /** Add a database path and a role to a secret of the form key, key:role or key:path:role. */
 function scopeSecret(secret: string, path: string[], role: string): string {
@@ -112,11 +127,12 @@ export class Client {
     return this.connection.run(Query.from<Value>(query, args), { ...options, tags });
   }
 
-  /** Yield the changes to a collection until the signal aborts. */
-  async *watch(collection: string, options: StreamOptions) {
-    const query = "Collection(collection).all().eventSource()";
-    const source = new EventSourceToken(textOf(await this.read(query, { collection })));
-    yield* this.connection.stream<Value>(source, options);
+  stream(source: EventSourceToken, options: StreamOptions) {
+    return this.connection.stream<Value>(source, options);
+  }
+
+  feed(source: EventSourceToken, options: FeedOptions) {
+    return this.connection.feed<Value>(source, options);
   }
 
   /** Call an endpoint that is safe to repeat. The method is POST if there is a body. */

@@ -2,28 +2,22 @@
 
 import { QueryError } from "faunadb-client";
 
+import { RESERVED } from "../browse/fields";
 import { formatLine } from "../values/format";
 import { changes, merge } from "../values/merge";
-import {
-  fieldsOf,
-  pageOf,
-  tagged,
-  textOf,
-  time,
-  type Fields,
-  type Page,
-  type Value,
-} from "../values/value";
+import { pageOf, tagged, textOf, time, type Fields, type Page, type Value } from "../values/value";
 import type { Arguments, Client } from "./client";
 import { changeSchema, readActive } from "./schema";
+import { STORED_FUNCTIONS, versionOf, type Missing, type Version } from "./stored";
 
 const CHANGED = "changed";
 // The part of a write that guards against overwriting a change that the user has not seen.
 const UNCHANGED_DOCUMENT = `
   let doc = Collection(collection).byId(id)
   if (!doc.exists() || doc.ts != ts) abort("${CHANGED}")`;
-const VERSION_OF_DOC =
-  "if (doc.exists()) { { ts: doc.ts, ttl: doc.ttl, data: doc.data } } else doc";
+const EXPIRED = "expired";
+const TOO_OLD =
+  "This result is too old to continue, because its snapshot is no longer retained. Run the query again.";
 const SAVE_ATTEMPTS_MAX = 5;
 const METADATA_RULES = {
   id: "A document's ID cannot be changed.",
@@ -45,28 +39,15 @@ export interface Address {
   id: string;
 }
 
-/** One version of a document. `data` has the stored fields, without the computed ones. */
-export interface Version {
-  ts: string;
-  ttl: string;
-  data: Fields;
-}
-
-/** The server's reason that a document cannot be read, such as "not found". */
-export type Missing = string;
-
-export const isForbidden = (cause: Missing) => cause === "permission denied";
-
-function versionOf(value: Value): Version | Missing {
-  const special = tagged(value);
-  if (special?.kind === "ref") return special.missing ?? "not found";
-  const fields = fieldsOf(value);
-  const [ts, ttl] = [textOf(fields.get("ts")), textOf(fields.get("ttl"))];
-  return { ts, ttl, data: fieldsOf(fields.get("data")) };
+/** Throw the error of a request for a cursor's page. */
+export function failPage(error: unknown): never {
+  throw error instanceof QueryError && error.code === "invalid_request"
+    ? new Error(TOO_OLD)
+    : error;
 }
 
 export function nextPage(client: Client, after: string): Promise<Page> {
-  return client.read("Set.paginate(after)", { after }).then((value) => pageOf(value)!);
+  return client.read("Set.paginate(after)", { after }).then((value) => pageOf(value)!, failPage);
 }
 
 /** Return every element of a set, given a query for its first page. */
@@ -80,9 +61,11 @@ export async function readAll(client: Client, query: string): Promise<Value[]> {
   return items;
 }
 
-export async function collectionNames(client: Client): Promise<string[]> {
+/** Return the text of each collection's definition, in the order of their names. */
+export async function readCollections(client: Client): Promise<Map<string, string>> {
   const definitions = await readActive(client, "collections");
-  return definitions.map((each) => textOf(each.get("name"))).sort();
+  const entries = definitions.map((each) => [textOf(each.get("name")), formatLine(each)] as const);
+  return new Map(entries.sort(([one], [other]) => (one < other ? -1 : 1)));
 }
 
 export function createCollection(client: Client, name: string) {
@@ -90,33 +73,14 @@ export function createCollection(client: Client, name: string) {
 }
 
 export async function readDocument(client: Client, address: Address): Promise<Version | Missing> {
-  const query = `let doc = Collection(collection).byId(id); ${VERSION_OF_DOC}`;
+  const query = `${STORED_FUNCTIONS} versionOf(Collection(collection).byId(id))`;
   return versionOf(await client.read(query, { ...address }));
 }
 
-/**
- * Return the version that `version` replaced. The result is "created" if there was none, "expired"
- * if that time is older than the collection's history, and "forbidden" if the caller may not know.
- */
-export async function previousVersion(client: Client, address: Address, version: Version) {
-  const query = `at (ts.subtract(1, "microseconds")) {
-    let doc = Collection(collection).byId(id); ${VERSION_OF_DOC}
-  }`;
-  try {
-    const previous = versionOf(await client.read(query, { ...address, ts: time(version.ts) }));
-    if (typeof previous === "string") return isForbidden(previous) ? "forbidden" : "created";
-    // An imported document shows its original ts, which is older than its first version here.
-    return previous.ts === version.ts ? "created" : previous;
-  } catch (error) {
-    if (error instanceof QueryError && error.code === "invalid_request") return "expired";
-    throw error;
-  }
-}
-
 /** Throw if `data` adds a field that would look like the document's own, but have no effect. */
-function refuseMetadata(data: Fields, allowed: Iterable<string>): void {
+function refuseMetadata(data: Fields, allowed: string[]): void {
   for (const [name, rule] of Object.entries(METADATA_RULES)) {
-    if (data.has(name) && ![...allowed].includes(name)) {
+    if (data.has(name) && !allowed.includes(name)) {
       throw new Error(`The field name ${name} is reserved. ${rule}`);
     }
   }
@@ -159,12 +123,32 @@ export async function createDocument(client: Client, collection: string, data: F
   return textOf(await writeData(client, query, { collection, data }));
 }
 
-/** Create a deleted document again, with its former ID. */
-export async function recreateDocument(client: Client, { collection, id }: Address, own: Fields) {
-  refuseMetadata(own, ["ttl"]);
-  const query = `let doc = Collection(collection).create(data); ${VERSION_OF_DOC}`;
-  const data = new Map(own).set("id", id);
-  return versionOf(await writeData(client, query, { collection, data }));
+/** Create a deleted document again, with the ID and the expiry of `last`. A new `ttl` sets another. */
+export async function recreateDocument(
+  client: Client,
+  address: Address,
+  last: Version,
+  own: Fields,
+) {
+  const stored = [...last.data.keys()];
+  refuseMetadata(own, ["ttl", ...stored]);
+  // `create` would take a stored field with a reserved name for the document's own.
+  const late = new Map(
+    [...own].filter(([name]) => RESERVED.includes(name) && stored.includes(name)),
+  );
+  const data = new Map([...own].filter(([name]) => !late.has(name))).set("id", address.id);
+  if (!data.has("ttl")) data.set("ttl", last.ttl ? time(last.ttl) : null);
+  const query = `${STORED_FUNCTIONS}
+    if (data["ttl"] isa Time && data["ttl"] <= Time.now()) abort("${EXPIRED}")
+    let doc = Collection(collection).create(data)
+    ${late.size ? "doc.updateData(late)" : ""}
+    versionOf(doc)`;
+  try {
+    return versionOf(await writeData(client, query, { ...address, data, late }));
+  } catch (error) {
+    if (!(error instanceof QueryError && error.abort === EXPIRED)) throw error;
+    throw new Error("The document's ttl has passed. Add the field ttl, with a later time or null.");
+  }
 }
 
 /**
@@ -172,19 +156,14 @@ export async function recreateDocument(client: Client, { collection, id }: Addre
  *
  * Other clients' changes are kept. Throws if one of them concerns a field of the edit.
  */
-export async function saveDocument(
-  client: Client,
-  address: Address,
-  latest: Version,
-  base: Fields,
-  own: Fields,
-) {
-  refuseMetadata(own, base.keys());
-  const query = `${UNCHANGED_DOCUMENT}
+export async function saveDocument(client: Client, address: Address, base: Fields, own: Fields) {
+  refuseMetadata(own, [...base.keys()]);
+  const query = `${STORED_FUNCTIONS} ${UNCHANGED_DOCUMENT}
     doc.updateData(data)
-    ${VERSION_OF_DOC}`;
-  let current: Version | Missing = latest;
-  for (let attempt = 0; attempt < SAVE_ATTEMPTS_MAX && typeof current !== "string"; attempt++) {
+    versionOf(doc)`;
+  for (let attempt = 0; attempt < SAVE_ATTEMPTS_MAX; attempt++) {
+    const current = await readDocument(client, address); // A migration changes its fields, but not its ts.
+    if (typeof current === "string") break;
     const { merged, conflicts } = merge(base, own, current.data);
     if (conflicts.length) break;
     const args = { ...address, ts: time(current.ts), data: changes(current.data, merged) };
@@ -193,7 +172,6 @@ export async function saveDocument(
     } catch (error) {
       if (!isConflict(error)) throw error;
     }
-    current = await readDocument(client, address);
   }
   throw new Error("Nothing was saved, because another client has changed the document.");
 }

@@ -8,8 +8,7 @@ import type { Arguments, Client } from "./client";
 
 const CHANGED = "The schema has changed since you reviewed this. Review it again.";
 const IS_STAGED =
-  "A schema is staged, so this change would take effect only with its commit. " +
-  "First commit or abandon it on the Schema page.";
+  "A schema is staged, so no definition can be changed. First commit or abandon it on the Schema page.";
 const LISTINGS = {
   collections: "Collection.all().toArray()",
   roles: "Role.all().toArray()",
@@ -87,22 +86,19 @@ export async function readIndexes(client: Client, collection: string): Promise<I
   return indexes.filter((index) => index.collection === collection);
 }
 
-/**
- * Return the definitions that are in force. While a schema is staged, a query lists the staged
- * ones, so it is only used for a user-defined role and for a member of version 0.5.0.
- */
+/** Return the active definitions. A user-defined role can list them only with a query. */
 export async function readActive(client: Client, kind: keyof typeof LISTINGS): Promise<Fields[]> {
   const listed = await client.get<{ definitions: unknown }>(`schema/1/items/${kind}`).then(
     ({ definitions }) => decode(definitions),
     (error) => {
-      if (!(error instanceof QueryError && [403, 404].includes(error.status))) throw error;
+      if (!(error instanceof QueryError && error.status === 403)) throw error;
       return client.read(LISTINGS[kind]);
     },
   );
   return itemsOf(listed).map(fieldsOf);
 }
 
-/** Run a query that changes the schema, unless it would change only a staged one. */
+/** Run a query that changes the schema, unless one is staged, which a member of 0.6.0 would change. */
 export async function changeSchema(client: Client, query: string, args: Arguments) {
   // A user-defined role may change definitions, but cannot read the status.
   const staged = await client.get<Staged>("schema/1/staged/status").catch(() => undefined);
@@ -110,10 +106,12 @@ export async function changeSchema(client: Client, query: string, args: Argument
   await client.write(query, args);
 }
 
-export async function readSchema(client: Client): Promise<Schema> {
-  type Listing = { version: number; contents: Record<string, string> };
-  const { version, contents } = await client.get<Listing>("schema/1/files?details=true");
-  return { version, files: new Map(Object.entries(contents)) };
+/** Return the active or the staged files. Only an admin gets them whole, and may change them. */
+export async function readSchema(client: Client, isStaged = false) {
+  type Listing = { version: number; contents: Record<string, string>; omits_access_rules: boolean };
+  const found = await client.get<Listing>(`schema/1/files?details=true&staged=${isStaged}`);
+  const files: Files = new Map(Object.entries(found.contents));
+  return { version: found.version, files, mayChange: !found.omits_access_rules };
 }
 
 function form(files: Files): FormData {
@@ -127,22 +125,10 @@ function explainConflict(error: unknown): never {
   throw error instanceof QueryError && error.status === 409 ? new Error(CHANGED) : error;
 }
 
-/** Request a decision. A member of version 0.5.0 lists only `destructive`. */
-async function decide<T extends Decision>(client: Client, endpoint: string, body?: FormData) {
-  const found = await client
-    .get<T & { destructive: string[] }>(`schema/1/${endpoint}`, { body })
-    .catch(explainConflict);
-  return { ...found, confirm: found.confirm ?? found.destructive };
-}
-
 /** Validate the files and compare them with the active schema. */
-export async function reviewSchema(client: Client, { version, files }: Schema): Promise<Review> {
-  const review = await decide<Review>(client, `diff?details=true&version=${version}`, form(files));
-  if (review.staged_schema) return review;
-  // A member of version 0.5.0 compares with the staged schema only in a request of its own.
-  if ((await readStaged(client)).status === "none") return { ...review, staged_schema: "none" };
-  const { diff } = await decide(client, "diff?details=true&diff=summary&staged=true", form(files));
-  return { ...review, staged_schema: diff ? "other" : "same" };
+export function reviewSchema(client: Client, { version, files }: Schema): Promise<Review> {
+  const endpoint = `schema/1/diff?details=true&version=${version}`;
+  return client.get<Review>(endpoint, { body: form(files) }).catch(explainConflict);
 }
 
 export async function pushSchema(client: Client, { version, files }: Schema, isStaged: boolean) {
@@ -151,7 +137,7 @@ export async function pushSchema(client: Client, { version, files }: Schema, isS
 }
 
 export function readStaged(client: Client): Promise<Staged> {
-  return decide<Staged>(client, "staged/status?details=true&diff=semantic");
+  return client.get("schema/1/staged/status?details=true&diff=semantic");
 }
 
 export async function finishStaged(client: Client, staged: Staged, action: "commit" | "abandon") {

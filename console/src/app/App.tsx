@@ -14,10 +14,16 @@ import { SchemaPage } from "../pages/schema/SchemaPage";
 import { Button } from "../ui/controls";
 import { Icon } from "../ui/Icon";
 import { Guard, Outcomes } from "./Guard";
-import { link, useRoute } from "./route";
+import { databaseAt, link, useRoute } from "./route";
 import { startSession } from "./session";
 import { SignIn } from "./SignIn";
-import { storedEditors, storedHistory, storedSecret, storedSelections } from "./storage";
+import {
+  storedEditors,
+  storedHistory,
+  storedHome,
+  storedSecret,
+  storedSelections,
+} from "./storage";
 import { toggleTheme } from "./theme";
 
 const PAGES = [
@@ -36,6 +42,10 @@ export function App() {
   function changeSecret(next: string | null) {
     startSession();
     for (const each of [storedEditors, storedHistory, storedSelections]) each.set(null);
+    if (next === null) {
+      storedHome.set(null);
+      history.replaceState(null, "", link([], [])); // Its path is relative to the secret's database.
+    }
     storedSecret.set(next);
     setSecret(next);
   }
@@ -48,7 +58,10 @@ function Workspace({ secret, onSignOut }: { secret: string; onSignOut(): void })
   const path = database.join("/");
   const client = useMemo(() => new Client(secret, database), [secret, path]);
   const current = PAGES.find((page) => page.name === parts[0]) ?? PAGES[0];
-  useEffect(() => void (document.title = `${current.title} · FaunaDB console`), [current]);
+  useEffect(() => {
+    document.title = `${current.title} · ${databaseAt()} · FaunaDB console`;
+    return () => void (document.title = "FaunaDB console");
+  }, [current, path]);
 
   return (
     <div class="workspace">
@@ -87,7 +100,7 @@ function Workspace({ secret, onSignOut }: { secret: string; onSignOut(): void })
 
 function DatabasePath({ client, page }: { client: Client; page: string }) {
   const database = client.path;
-  const home = [location.host, ...client.homePath].join(" / ");
+  const home = `${location.host} / ${databaseAt(link([], []))}`;
   return (
     <nav class="path" aria-label="Current database">
       <Icon name="database" />

@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 
 import { Button } from "../ui/controls";
 import { Dialog } from "../ui/Dialog";
-import { explain, Notice } from "../ui/states";
+import { DatabaseName, explain, Notice } from "../ui/states";
 import { countText } from "../values/format";
 import { session, useSlot, type Work } from "./session";
 
@@ -15,7 +15,8 @@ function WorkList({ works, onFollow }: { works: Work[]; onFollow(): void }) {
         <li>
           <a href={link} onClick={onFollow}>
             {title}
-          </a>
+          </a>{" "}
+          <DatabaseName address={link} />
           {isRunning && " (still running)"}
         </li>
       ))}
@@ -86,7 +87,8 @@ export function Outcomes() {
             <p>
               <a href={link} onClick={dismiss}>
                 {title}
-              </a>
+              </a>{" "}
+              <DatabaseName address={link} />
               <br />
               {error ? explain(error) : message}
             </p>

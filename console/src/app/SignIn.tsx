@@ -8,7 +8,8 @@ import { readStatus } from "../api/cluster";
 import { Button, Field, Form } from "../ui/controls";
 import { useAction } from "../ui/hooks";
 import { ErrorNotice } from "../ui/states";
-import { navigate } from "./route";
+import { navigate, ROOT } from "./route";
+import { storedHome } from "./storage";
 
 const INVALID = "This secret is not valid. Check that it is complete and has not expired.";
 
@@ -17,6 +18,7 @@ async function verify(secret: string): Promise<void> {
   const client = new Client(secret);
   // The status needs no quorum. Only an admin of the root database gets it.
   const status = await readStatus(client).catch(() => undefined);
+  storedHome.set(status ? ROOT : client.homePath.join("/") || null);
   if (status) {
     const up = status.members.filter(({ role, report }) => role !== "learner" && report).length;
     const voters = status.members.filter(({ role }) => role !== "learner").length;

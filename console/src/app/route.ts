@@ -4,6 +4,8 @@
 
 import { useLayoutEffect, useState } from "preact/hooks";
 
+import { storedHome } from "./storage";
+
 export interface Route {
   /** The page's name, followed by its arguments. */
   parts: string[];
@@ -19,8 +21,8 @@ function decodePart(part: string): string {
   }
 }
 
-function currentRoute(): Route {
-  const [path = "", query] = location.hash.slice(1).split("?");
+function currentRoute(address = location.hash): Route {
+  const [path = "", query] = address.slice(1).split("?");
   const database = new URLSearchParams(query).get("db") ?? "";
   return {
     parts: path.split("/").filter(Boolean).map(decodePart),
@@ -33,6 +35,14 @@ export function link(parts: string[], database = currentRoute().database): strin
   return `#/${join(parts)}${database.length ? `?db=${join(database)}` : ""}`;
 }
 
+export const ROOT = "(root)";
+
+/** Return the name of the database at an address. A key does not reveal that of its own. */
+export function databaseAt(address = location.hash): string {
+  const names = [storedHome.get() ?? "(your secret's database)", ...currentRoute(address).database];
+  return names.slice(names[0] === ROOT && names.length > 1 ? 1 : 0).join("/");
+}
+
 export const documentLink = (collection: string, id: string) => link(["data", collection, id]);
 
 export function navigate(parts: string[]): void {
@@ -40,7 +50,7 @@ export function navigate(parts: string[]): void {
 }
 
 export function useRoute(): Route {
-  const [route, setRoute] = useState(currentRoute);
+  const [route, setRoute] = useState(() => currentRoute());
   useLayoutEffect(() => {
     const update = () => setRoute(currentRoute());
     addEventListener("hashchange", update);

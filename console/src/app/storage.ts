@@ -44,3 +44,5 @@ export const storedHistory = stored("sessionStorage", "history");
 export const storedEditors = stored("sessionStorage", "editors");
 export const storedSelections = stored("sessionStorage", "selections");
 export const storedTheme = stored("localStorage", "theme");
+/** The name of the secret's own database, if it is known. */
+export const storedHome = stored("sessionStorage", "home");

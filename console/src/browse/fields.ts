@@ -5,9 +5,8 @@ import { fieldsOf, int, tagged, textOf, time, type Fields, type Value } from "..
 
 const FIELDS_MAX = 200;
 const DEPTH_MAX = 4;
-const RESERVED = "id coll ts ttl data update replace delete exists updateData replaceData".split(
-  " ",
-);
+export const RESERVED =
+  "id coll ts ttl data update replace delete exists updateData replaceData".split(" ");
 
 export const KINDS = ["text", "number", "boolean", "time", "date", "reference", "ID"] as const;
 export type Kind = (typeof KINDS)[number];

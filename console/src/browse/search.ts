@@ -3,6 +3,7 @@
 // Invariant: the user's text becomes FQL only through `quote`.
 
 import { quote } from "../values/format";
+import { guardText, type Failure } from "./failures";
 import { pathText } from "./fields";
 
 const DEPTH_MAX = 6; // of the values that are searched, where a field of the document has 1
@@ -28,11 +29,17 @@ function conditionsFor(text: string): string[] {
  * Return a `where` step that accepts the documents with `text` in any stored or computed field, and
  * the statements that must precede its set. FQL has no recursive lambdas, so those nest one instead.
  */
-export function searchOf(text: string, computed: string[]) {
+export function searchOf(text: string, computed: string[], failures: Failure[]) {
   const conditions = conditionsFor(text);
   const metadata = conditions.length ? ["", ".ts", ".ttl"] : [];
-  const fields = [...metadata, ...computed.map((name) => pathText([name]).replace(/^\.\[/, "["))];
-  const tests = ["Object.values(doc.data).any(has)", ...fields.map((field) => `has(doc${field})`)];
+  const step = (name: string) => pathText([name]).replace(/^\.\[/, "[");
+  const tests = [
+    "Object.values(doc.data).any(has)",
+    ...metadata.map((field) => `has(doc${field})`),
+    ...computed.map((name) =>
+      [guardText(name, failures), `has(doc${step(name)})`].filter(Boolean).join(" && "),
+    ),
+  ];
   const statements = `let inside = next => v =>
   if (v isa String) v.toLowerCase().includes(${quote(text.toLowerCase())})
   else if (v isa Array) v.any(next)

@@ -5,6 +5,7 @@
 
 import type { Index, IndexedField } from "../api/schema";
 import { moduleText, quote } from "../values/format";
+import { guardText, type Failure } from "./failures";
 import { pathText, type Field, type Path } from "./fields";
 import { conditionText, isRange, isTextual, valueText, type Filter } from "./filters";
 import { searchOf } from "./search";
@@ -87,17 +88,24 @@ function sourceOf(selection: Selection, outline: Outline) {
   return { text: `${collection}.all()${reverse(isSorted && sort.descending)}`, isSorted };
 }
 
-/** Return the FQL of the selected set. Throws if a filter's value is not valid. */
-export function setText(selection: Selection, outline: Outline): string {
+/**
+ * Return the FQL of the selected set. Throws if a filter's value is not valid.
+ *
+ * A field with one of the `failures` matches nothing, and is sorted like a missing one.
+ */
+export function setText(selection: Selection, outline: Outline, failures: Failure[] = []): string {
   const { search, filters, sort } = selection;
   const source = sourceOf(selection, outline);
   const conditions = filters.map(conditionText);
   const steps = conditions.length ? [`.where(${conditions.join("\n    && ")})`] : [];
+  const guards = filters.map(({ path }) => guardText(path[0], failures)).filter(Boolean);
+  steps.unshift(...guards.map((guard) => `.where(doc => ${guard})`));
   const isScan = search && !searchedIndex(selection, outline);
-  const scan = isScan ? searchOf(search, outline.computed) : undefined;
+  const scan = isScan ? searchOf(search, outline.computed, failures) : undefined;
   if (scan) steps.push(scan.step);
   if (sort && !source.isSorted) {
-    const field = pathText(sort.path, true);
+    const [path, guard] = [pathText(sort.path, true), guardText(sort.path[0], failures)];
+    const field = guard ? `doc => if (${guard}) doc${path.replace(/^\.\[/, "[")} else null` : path;
     steps.push(`.order(${sort.descending ? `desc(${field})` : field})`);
   }
   return (scan?.statements ?? "") + [source.text, ...steps].join("\n  ");

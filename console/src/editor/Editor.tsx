@@ -15,6 +15,7 @@ import {
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching, indentOnInput, type Language } from "@codemirror/language";
 import { setDiagnostics } from "@codemirror/lint";
+import { openSearchPanel, search, searchKeymap } from "@codemirror/search";
 import { Compartment, EditorState, Transaction, type Extension } from "@codemirror/state";
 import {
   EditorView,
@@ -25,11 +26,14 @@ import {
 } from "@codemirror/view";
 import { useLayoutEffect, useRef } from "preact/hooks";
 
+import { Button } from "../ui/controls";
+import { folding, foldLongArrays } from "./folding";
 import { fql } from "./language";
 import type { Problem } from "./problems";
+import { refresh } from "./refresh";
 import { theme } from "./theme";
 
-/** Only `text`, `problems` and the callbacks may change while the editor is shown. */
+/** Only `text`, `problems` and the callbacks may change. The editor stays read-only or editable. */
 interface Props {
   label: string;
   text: string;
@@ -43,6 +47,7 @@ interface Props {
   placeholder?: string;
   /** Take the focus, and put the cursor at this offset. */
   focusAt?: number;
+  foldsLongArrays?: boolean;
   /**
    * Let the user undo a change of `text`. Without it, such a change clears the undo history, so
    * that an outdated version of shared text cannot return as an edit of the current one.
@@ -85,6 +90,8 @@ function extensions(latest: { current: Props }): Extension {
     theme,
     props.language ?? fql,
     lineNumbers(),
+    folding,
+    search({ top: true }),
     highlightSpecialChars(),
     undoHistory.of(history()),
     bracketMatching(),
@@ -99,6 +106,7 @@ function extensions(latest: { current: Props }): Extension {
       { key: "Mod-Enter", run: submit },
       { key: "Tab", run: complete }, // otherwise Tab leaves the editor
       ...closeBracketsKeymap,
+      ...searchKeymap,
       ...defaultKeymap,
       ...historyKeymap,
     ]),
@@ -128,6 +136,7 @@ export function Editor(props: Props) {
       parent: root,
     });
     view.current = editor;
+    if (props.foldsLongArrays) editor.dispatch({ effects: foldLongArrays(editor.state) });
     if (props.focusAt !== undefined) {
       const anchor = Math.min(props.focusAt, editor.state.doc.length);
       editor.dispatch({
@@ -143,7 +152,7 @@ export function Editor(props: Props) {
     const { state } = view.current!;
     if (!state.doc.eq(state.toText(props.text))) {
       view.current!.dispatch({
-        changes: { from: 0, to: state.doc.length, insert: props.text },
+        ...refresh(state, props.text),
         annotations: Transaction.remote.of(true),
       });
       for (const extension of props.undoesReplacement ? [] : [[], history()]) {
@@ -164,5 +173,15 @@ export function Editor(props: Props) {
     view.current!.dispatch(setDiagnostics(state, diagnostics));
   }, [JSON.stringify(props.problems ?? [])]);
 
-  return <div class="editor" ref={host} />;
+  return (
+    <div class="editor">
+      <div ref={host} />
+      <Button
+        kind="quiet"
+        icon="search"
+        label="Find in the text"
+        onClick={() => openSearchPanel(view.current!)}
+      />
+    </div>
+  );
 }

@@ -7,6 +7,7 @@ import { Button, Select } from "../ui/controls";
 import { Dialog } from "../ui/Dialog";
 import { useLoad } from "../ui/hooks";
 import { Badge, Empty, Loaded, Notice } from "../ui/states";
+import { clockText } from "../values/format";
 import type { PageProps } from "./page";
 
 const TOTALS = { calls: "Calls", cpu_s: "CPU", wait_s: "Wait", keys: "Keys", errors: "Errors" };
@@ -50,7 +51,7 @@ export function ActivityPage({ client }: PageProps) {
 }
 
 function AsOf({ time }: { time?: Date }) {
-  return <small class="muted">{time && `As of ${time.toISOString().slice(11, 19)} UTC`}</small>;
+  return <small class="muted">{time && `As of ${clockText(time)}`}</small>;
 }
 
 function Missing({ names }: { names: string[] }) {
@@ -82,7 +83,7 @@ function CostOfCall({ shape: { calls, cpu_s, keys, evaluations = 0 } }: { shape:
 
 function Running({ client }: { client: Client }) {
   const state = useLoad((signal) => send(client, { action: "list" }, signal), [], {
-    isPolled: true,
+    poll: "cheap",
   });
   const [doomed, setDoomed] = useState<Row>();
   async function cancel({ id }: Row) {
@@ -94,6 +95,9 @@ function Running({ client }: { client: Client }) {
     <section class="card">
       <div class="toolbar">
         <h1>In progress{state.data && ` (${state.data.count})`}</h1>
+        {state.data && state.data.count > state.data.queries.length && (
+          <small>The {state.data.queries.length} oldest are listed.</small>
+        )}
         <AsOf time={state.data?.time} />
       </div>
       <Missing names={state.data?.missing_members ?? []} />

@@ -21,7 +21,9 @@ function restrictionsOf(database: Fields): string[] {
 }
 
 export function DatabasesPage({ client }: PageProps) {
-  const databases = useLoad(() => readAll(client, "Database.all().paginate(1000)"), []);
+  const databases = useLoad(() => readAll(client, "Database.all().paginate(1000)"), [], {
+    poll: "costly",
+  });
   const [isCreating, setCreating] = useState(false);
   const [doomed, setDoomed] = useState<Fields>();
   const nameOf = (database: Fields) => textOf(database.get("name"));

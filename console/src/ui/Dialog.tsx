@@ -4,9 +4,9 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import { IDENTIFIER } from "../values/format";
-import { Button, Field, Form } from "./controls";
+import { Button, enforce, Field, Form, type Rule } from "./controls";
 import { useAction } from "./hooks";
-import { ErrorNotice } from "./states";
+import { DatabaseName, ErrorNotice } from "./states";
 
 interface Props {
   title: string;
@@ -23,7 +23,7 @@ export function Dialog({ title, children, onClose, action, confirmation, isWide 
   const element = useRef<HTMLDialogElement>(null);
   const [typed, setTyped] = useState("");
   const { start, isBusy, error } = useAction({ title, link: location.hash });
-  const isConfirmed = typed === (confirmation ?? "");
+  const isConfirmed = !confirmation || typed === confirmation;
   const close = () => element.current?.close();
   useLayoutEffect(() => element.current!.showModal(), []);
 
@@ -44,6 +44,7 @@ export function Dialog({ title, children, onClose, action, confirmation, isWide 
 
         <ErrorNotice error={error} />
         <footer>
+          <DatabaseName />
           <Button onClick={close} disabled={isBusy}>
             {action ? "Cancel" : "Close"}
           </Button>
@@ -61,19 +62,14 @@ export function Dialog({ title, children, onClose, action, confirmation, isWide 
   );
 }
 
-interface NameRule {
-  pattern: RegExp;
-  text: string;
-}
-
-export const IDENTIFIER_RULE: NameRule = {
+export const IDENTIFIER_RULE: Rule = {
   pattern: IDENTIFIER,
   text: "A name has only ASCII letters, digits and underscores, and does not start with a digit.",
 };
 
 interface NameProps {
   title: string;
-  rule?: NameRule;
+  rule?: Rule;
   label?: string;
   onSubmit(name: string): Promise<unknown>;
   onClose(): void;
@@ -84,7 +80,7 @@ export function NameDialog({ title, rule, label = "Create", onSubmit, onClose }:
   const [text, setText] = useState("");
   const name = text.trim();
   async function run() {
-    if (rule && !rule.pattern.test(name)) throw new Error(`"${name}" is not valid. ${rule.text}`);
+    if (rule) enforce(rule, name);
     await onSubmit(name);
   }
   return (

@@ -10,7 +10,7 @@ import type { Value } from "../values/value";
 import { Button } from "./controls";
 import { Dialog } from "./Dialog";
 import { useLoad } from "./hooks";
-import { ErrorNotice, Notice } from "./states";
+import { ErrorNotice, FailureNotice, Notice } from "./states";
 
 const FORMATS = {
   CSV: formatCsv,
@@ -38,10 +38,10 @@ function DownloadDialog({ client, name, source, onClose }: Props & { onClose(): 
     async (signal) => {
       if (!request) return undefined;
       setCount(0);
-      const { rows, isComplete } = await readRows(client, source, setCount, signal);
+      const { rows, isComplete, failures } = await readRows(client, source, setCount, signal);
       const file = `${name}${isComplete ? "" : "-partial"}.${request.format.toLowerCase()}`;
       saveFile(file, FORMATS[request.format](rows));
-      return { file, isComplete, count: rows.length };
+      return { file, isComplete, failures, count: rows.length };
     },
     [request],
   );
@@ -71,6 +71,7 @@ function DownloadDialog({ client, name, source, onClose }: Props & { onClose(): 
           {!saved.data.isComplete && " The other rows exceed the limit and are missing."}
         </Notice>
       )}
+      {!isBusy && <FailureNotice failures={saved.data?.failures} />}
       <ErrorNotice error={saved.error} />
     </Dialog>
   );

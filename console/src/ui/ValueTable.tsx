@@ -5,10 +5,10 @@ import { useState } from "preact/hooks";
 import { documentLink } from "../app/route";
 import { formatCell, timeText } from "../values/format";
 import { asRecords, fieldsOf, tagged, type Identity, type Value } from "../values/value";
+import { columnsOf, type Columns } from "./Columns";
 import { Button } from "./controls";
 import { Badge } from "./states";
 
-const COLUMNS_MAX = 40;
 const ROWS_PER_STEP = 200;
 const CELL_CHARACTERS_MAX = 300;
 const SYSTEM_COLLECTIONS = ["Key", "Token", "Credential"];
@@ -22,6 +22,7 @@ export function Cell({ value }: { value: Value | undefined }) {
   const special = tagged(value);
   const full = typeof value === "string" ? value : formatCell(value);
   const text = full.length > CELL_CHARACTERS_MAX ? `${full.slice(0, CELL_CHARACTERS_MAX)}…` : full;
+  if (special?.kind === "failure") return <Badge tone="warning">{special.text}</Badge>;
   if (special?.kind === "ref" && special.missing) {
     const { collection, key } = special.identity;
     return (
@@ -42,17 +43,6 @@ export function Cell({ value }: { value: Value | undefined }) {
       {shown}
     </bdi>
   );
-}
-
-/** Return the field names. Documents show `ts` last, and `coll` only if it varies. */
-function columnsOf(rows: Value[]): string[] {
-  const names = new Set(rows.flatMap((row) => [...fieldsOf(row).keys()]));
-  const documents = rows.map(tagged).filter((each) => each?.kind === "doc");
-  if (documents.length > 0 && rows.every((row) => !(row instanceof Map && row.has("coll")))) {
-    if (new Set(documents.map((each) => each.identity.collection)).size === 1) names.delete("coll");
-    for (const name of ["ts", "ttl"]) if (names.delete(name)) names.add(name);
-  }
-  return [...names];
 }
 
 function Row({ row, columns, selectedId }: { row: Value; columns: string[]; selectedId?: string }) {
@@ -78,6 +68,8 @@ function Row({ row, columns, selectedId }: { row: Value; columns: string[]; sele
 interface Props {
   label: string;
   rows: Value[];
+  /** Without it, every field is shown. */
+  columns?: Columns;
   /** The number of rows before those that the user has just asked for, which must be shown. */
   firstNewRow?: number;
   /** True while the rows are about to be replaced. */
@@ -107,8 +99,7 @@ export function ValueTable(props: Props) {
   const [wanted, setWanted] = useState(0);
   const rowsMax = Math.max(wanted, (props.firstNewRow ?? 0) + ROWS_PER_STEP);
   const rows = asRecords(props.rows.slice(0, rowsMax));
-  const names = columnsOf(rows);
-  const columns = names.slice(0, COLUMNS_MAX);
+  const columns = props.columns?.shown ?? columnsOf(rows);
   return (
     <div class="scroll" tabIndex={0}>
       <table aria-label={props.label} aria-busy={props.isBusy}>
@@ -125,11 +116,6 @@ export function ValueTable(props: Props) {
           ))}
         </tbody>
       </table>
-      {names.length > COLUMNS_MAX && (
-        <p class="table-note">
-          The table shows {COLUMNS_MAX} of {names.length} fields.
-        </p>
-      )}
       {props.rows.length > rowsMax && (
         <p class="table-note">
           <Button onClick={() => setWanted(rowsMax + ROWS_PER_STEP)}>Show more rows</Button>

@@ -66,17 +66,26 @@ export function Select<T extends string>({ label, options, selected, onSelect }:
   );
 }
 
+/** The valid values of a field, and their description. */
+export interface Rule {
+  pattern: RegExp;
+  text: string;
+}
+
+export function enforce(rule: Rule, value: string): void {
+  if (!rule.pattern.test(value)) throw new Error(`"${value}" is not valid. ${rule.text}`);
+}
+
 interface FieldProps {
   label: string;
   value: string;
   onInput(value: string): void;
   isSecret?: boolean;
   isOptional?: boolean;
-  pattern?: string;
   hint?: ComponentChildren;
 }
 
-export function Field({ label, value, onInput, isSecret, isOptional, pattern, hint }: FieldProps) {
+export function Field({ label, value, onInput, isSecret, isOptional, hint }: FieldProps) {
   return (
     <div class="field">
       <label>
@@ -85,7 +94,6 @@ export function Field({ label, value, onInput, isSecret, isOptional, pattern, hi
           {...(isSecret ? { type: "password" } : { type: "text" })}
           value={value}
           required={!isOptional}
-          pattern={pattern}
           autofocus={!isOptional}
           autocomplete="off"
           spellcheck={false}

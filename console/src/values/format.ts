@@ -46,6 +46,7 @@ const FQL: Notation = {
         return referenceText(special.identity);
       case "mod":
         return moduleText(special.text);
+      case "failure":
       case "int":
       case "long":
       case "double":
@@ -115,3 +116,7 @@ export const timeText = (text: string) => text.replace("T", " ").replace(/Z$/, "
 
 /** Shorten an ISO 8601 time to whole seconds. */
 export const shortTime = (text: string) => timeText(text).replace(/\.\d+$/, "");
+
+export const clockText = (time: Date) => `${time.toISOString().slice(11, 19)} UTC`;
+
+export const isoTime = (microseconds: number) => new Date(microseconds / 1000).toISOString();

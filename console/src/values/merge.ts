@@ -3,8 +3,8 @@
 import { formatLine } from "./format";
 import type { Fields, Value } from "./value";
 
-const isSame = (one: Value, other: Value) => formatLine(one) === formatLine(other);
-const namesIn = (...all: Fields[]) => new Set(all.flatMap((fields) => [...fields.keys()]));
+export const isSame = (one: Value, other: Value) => formatLine(one) === formatLine(other);
+export const namesIn = (...all: Fields[]) => new Set(all.flatMap((fields) => [...fields.keys()]));
 
 /** Return the argument of `update()` that turns `before` into `after`. Null removes a field. */
 export function changes(before: Fields, after: Fields): Fields {

@@ -23,7 +23,9 @@ export type Value =
   // `missing` is the reason that a query could not read the document, such as "not found".
   | { kind: "ref"; identity: Identity; missing?: string }
   | { kind: "doc"; identity: Identity; fields: Fields }
-  | { kind: "set"; page: Fields };
+  | { kind: "set"; page: Fields }
+  // A computed field that cannot be evaluated. `text` is the error.
+  | { kind: "failure"; text: string };
 
 const SCALAR_TAGS = /^@(int|long|double|time|date|bytes|mod|stream)$/;
 
@@ -35,6 +37,8 @@ export function decode(json: unknown): Value {
   if (Array.isArray(json)) return json.map(decode);
   const entries = Object.entries(json as object);
   const [tag, content] = entries.length === 1 ? entries[0]! : [""];
+  // The result of `referencesOnly` in api/stored.ts. No stored object can contain a module.
+  if (tag === "$ref" && content?.coll?.["@mod"]) return decode({ "@ref": content });
   if (SCALAR_TAGS.test(tag)) return { kind: tag.slice(1) as ScalarKind, text: content };
   switch (tag) {
     case "@object":

@@ -206,7 +206,7 @@ def test_failing_computed_field_names_its_document(tab: Tab, database: Database)
     open_collection(tab, "Thing")
 
     expect(tab.rows("Documents")).to_contain_text(["42", "no n"])
-    expect(tab.page.get_by_text("A computed field fails for document 2.")).to_be_visible()
+    expect(tab.page.get_by_text("next fails for document 2:")).to_be_visible()
     screenshot(tab, "computed")
     tab.follow("2")
     expect(tab.editor("Document fields")).to_contain_text("no n")

@@ -1,21 +1,19 @@
 """One table of schema changes, for which the command, the console and the operator must agree."""
 
-import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import pytest
 from click.testing import CliRunner
-from playwright.sync_api import Route, expect
+from playwright.sync_api import expect
 
 from faunadb.cli.schema.command import schema
 from support.browser import Tab, console_tab
 from support.console_pages import Database
 from support.k8s.database_scenario import Scenario
-from support.process.cluster import SECRET, MemberProcess, cluster
+from support.process.cluster import SECRET, MemberProcess
 from support.process.markers import needs_browser
-from support.upgrade import released_version
 
 pytestmark = pytest.mark.process
 
@@ -223,35 +221,17 @@ class Console(Tool):
         self.tab.confirm("Abandon")
 
 
-@pytest.fixture(scope="module")
-def old_member(tmp_path_factory) -> Iterator[MemberProcess]:
-    tree = released_version("0.5.0", tmp_path_factory.mktemp("old"))
-    with cluster(1, environments={1: tree.environment}) as members:
-        yield members[1]
-
-
-def as_old_member(route: Route) -> None:
-    """Remove the fields that a member of version 0.5.0 does not send."""
-    response = route.fetch()
-    body = {k: v for k, v in response.json().items() if k not in ("confirm", "staged_schema")}
-    route.fulfill(response=response, body=json.dumps(body))
-
-
 @pytest.fixture(params=["command", "operator", pytest.param("console", marks=needs_browser)])
 def tool(request, tmp_path, version: str) -> Iterator[Tool]:
-    is_old = version == "0.5.0"
+    is_old = version == "0.6.0"
+    member = request.getfixturevalue("old_member" if is_old else "member")
     if request.param != "console":
-        member = request.getfixturevalue("old_member" if is_old else "member")
         yield Command(member, tmp_path) if request.param == "command" else Operator(member)
         return
-    member = request.getfixturevalue("member")
     console = Console(member)
     with console_tab(request.getfixturevalue("browser"), member.address.endpoint) as tab:
-        if is_old:
-            tab.page.route("**/schema/1/**details=true**", as_old_member)
         console.open(tab)
         yield console
-        tab.page.unroute_all(behavior="ignoreErrors")
 
 
 def check_consent(tool: Tool, case: Case, change) -> None:
@@ -268,7 +248,7 @@ def check_consent(tool: Tool, case: Case, change) -> None:
     ("version", "name"),
     [
         *(("current", name) for name in CASES),
-        *(("0.5.0", name) for name in ("index build", "collection", "role", "conflicts")),
+        *(("0.6.0", name) for name in ("index build", "collection", "role", "conflicts")),
     ],
 )
 def test_push_asks_for_the_same_consent(tool, name: str) -> None:
@@ -281,7 +261,7 @@ def test_push_asks_for_the_same_consent(tool, name: str) -> None:
     ("version", "name"),
     [
         *(("current", name) for name in ("addition", "collection", "duplicates of a build")),
-        ("0.5.0", "collection"),
+        ("0.6.0", "collection"),
     ],
 )
 def test_commit_asks_for_the_same_consent(tool, name: str) -> None:
@@ -291,7 +271,7 @@ def test_commit_asks_for_the_same_consent(tool, name: str) -> None:
     check_consent(tool, CASES[name], tool.commit)
 
 
-@pytest.mark.parametrize("version", ["current", "0.5.0"])
+@pytest.mark.parametrize("version", ["current", "0.6.0"])
 def test_schema_of_a_colleague_is_discarded_only_on_request(tool) -> None:
     text = CASES["addition"].text
     tool.database.push(COLLEAGUE, staged=True)

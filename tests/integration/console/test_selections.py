@@ -280,7 +280,7 @@ def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browse
         tab.click("Sort by n")
         expect_ids(tab, *newest[:50])
 
-        exceed_next_time_limit(tab)
+        exceed_next_time_limit(tab, ".drop(")
         tab.click("Next")
         create_advised_index(tab, count)
         tab.click("Next")
@@ -293,21 +293,25 @@ def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browse
         # A scan of this many texts can exceed the time limit, so the search needs an index too.
         tab.go_to("Collections")
         expect_ids(tab, *newest[:50])
-        exceed_next_time_limit(tab)
+        exceed_next_time_limit(tab, "ticket")
         search(tab, f"ticket {newest[0]}")
         create_advised_index(tab, count)
         expect_ids(tab, newest[0])
         screenshot(tab, "search")
 
 
-def exceed_next_time_limit(tab: Tab) -> None:
-    """Give the next query 1 ms, so that the server ends it on a machine of any speed."""
-    hurried = {"x-query-timeout-ms": "1"}
-    tab.page.route(
-        "**/query/1",
-        lambda route: route.continue_(headers=route.request.headers | hurried),
-        times=1,
-    )
+def exceed_next_time_limit(tab: Tab, part: str) -> None:
+    """Give the next query with `part` 1 ms, so that it ends on a machine of any speed."""
+    is_pending = True
+
+    def hurry(route: Route) -> None:
+        nonlocal is_pending
+        hurried = {}
+        if is_pending and part in route.request.post_data_json["query"]:
+            hurried, is_pending = {"x-query-timeout-ms": "1"}, False
+        route.continue_(headers=route.request.headers | hurried)
+
+    tab.page.route("**/query/1", hurry)
 
 
 def create_advised_index(tab: Tab, count: int) -> None:

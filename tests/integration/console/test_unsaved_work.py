@@ -171,6 +171,8 @@ def test_outcome_of_a_query_is_shown_after_leaving_its_page(
     tab.go_to("Query")
     output = tab.page.get_by_label("Output")
     expect(output).to_contain_text("Aborted with 7" if rest else "1 write op")
+    tab.run("abort(8)")
+    expect(tab.page.get_by_text(outcome)).to_be_hidden()
 
 
 def test_outcome_of_a_new_document_is_shown_without_leaving_the_next_page(tab: Tab) -> None:

@@ -8,7 +8,7 @@ import { Keys } from "./Keys";
 import { Roles } from "./Roles";
 
 export function AccessPage({ client }: PageProps) {
-  const roles = useLoad(() => readActive(client, "roles"), []);
+  const roles = useLoad(() => readActive(client, "roles"), [], { poll: "costly" });
   return (
     <div class="page">
       <Keys client={client} roleNames={roles.data?.map((role) => textOf(role.get("name"))) ?? []} />

@@ -6,30 +6,43 @@ import type { Client } from "../../api/client";
 import { readAll } from "../../api/documents";
 import { link } from "../../app/route";
 import { useUnsaved } from "../../app/session";
-import { Button, Field } from "../../ui/controls";
+import { Button, enforce, Field } from "../../ui/controls";
 import { Dialog } from "../../ui/Dialog";
 import { useLoad } from "../../ui/hooks";
-import { Badge, Empty, Loaded, Notice } from "../../ui/states";
+import { Badge, DatabaseName, Empty, Loaded, Notice } from "../../ui/states";
 import { Cell } from "../../ui/ValueTable";
 import { fieldsOf, int, textOf, type Fields } from "../../values/value";
 
 const BUILT_IN_ROLES = ["server-readonly", "server", "admin"];
+const LIFETIME_RULE = {
+  pattern: /^([1-9]\d{0,4})?$/,
+  text: "A lifetime is a whole number of days from 1 to 99999.",
+};
 const CREATE_KEY = `Key.create({
   role: role,
   data: { name: name },
   ttl: if (days != null) Time.now().add(days, "days")
 }).secret`;
 
+interface NewKey {
+  name: string;
+  secret: string;
+}
+
 const nameOf = (key: Fields) => textOf(fieldsOf(key.get("data")).get("name"));
 const idOf = (key: Fields) => textOf(key.get("id"));
 
 export function Keys({ client, roleNames }: { client: Client; roleNames: string[] }) {
-  const keys = useLoad(() => readAll(client, "Key.all().paginate(1000)"), []);
+  const keys = useLoad(() => readAll(client, "Key.all().paginate(1000)"), [], { poll: "costly" });
   const [isCreating, setCreating] = useState(false);
-  const secret = useUnsaved<string>(`secret ${client.path}`, {
+  const created = useUnsaved<NewKey[]>(`secret ${client.path}`, {
     title: "Secret of a new key",
     link: link(["access"], client.path),
   });
+  function dismiss(key: NewKey) {
+    const rest = created.value!.filter((each) => each !== key);
+    created.set(rest.length ? rest : undefined);
+  }
   const [doomed, setDoomed] = useState<Fields>();
   const remove = (key: Fields) =>
     client.write("Key.byId(id)!.delete(); null", { id: idOf(key) }).then(keys.reload);
@@ -42,13 +55,9 @@ export function Keys({ client, roleNames }: { client: Client; roleNames: string[
           New key
         </Button>
       </div>
-      {secret.value && (
-        <NewSecret
-          key={secret.value}
-          secret={secret.value}
-          onDismiss={() => secret.set(undefined)}
-        />
-      )}
+      {created.value?.map((key) => (
+        <NewSecret key={key.secret} {...key} onDismiss={() => dismiss(key)} />
+      ))}
       <Loaded state={keys}>
         {(all) =>
           all.length === 0 ? (
@@ -81,7 +90,7 @@ export function Keys({ client, roleNames }: { client: Client; roleNames: string[
         <NewKeyDialog
           client={client}
           roleNames={roleNames}
-          onCreated={(created) => (secret.set(created), keys.reload())}
+          onCreated={(key) => (created.set([...(created.value ?? []), key]), keys.reload())}
           onClose={() => setCreating(false)}
         />
       )}
@@ -128,7 +137,7 @@ function KeyRow({ fields, onDelete }: { fields: Fields; onDelete(): void }) {
 interface NewKeyProps {
   client: Client;
   roleNames: string[];
-  onCreated(secret: string): void;
+  onCreated(key: NewKey): void;
   onClose(): void;
 }
 
@@ -137,8 +146,9 @@ function NewKeyDialog({ client, roleNames, onCreated, onClose }: NewKeyProps) {
   const [role, setRole] = useState(BUILT_IN_ROLES[0]!);
   const [days, setDays] = useState("");
   async function run() {
+    enforce(LIFETIME_RULE, days);
     const args = { name, role, days: days ? int(Number(days)) : null };
-    onCreated(textOf(await client.write(CREATE_KEY, args)));
+    onCreated({ name, secret: textOf(await client.write(CREATE_KEY, args)) });
   }
   return (
     <Dialog title="New key" action={{ label: "Create", run }} onClose={onClose}>
@@ -156,7 +166,6 @@ function NewKeyDialog({ client, roleNames, onCreated, onClose }: NewKeyProps) {
       <Field
         label="Lifetime in days"
         isOptional
-        pattern="[1-9][0-9]{0,4}"
         hint="Leave this empty for a key that does not expire."
         value={days}
         onInput={setDays}
@@ -165,13 +174,15 @@ function NewKeyDialog({ client, roleNames, onCreated, onClose }: NewKeyProps) {
   );
 }
 
-function NewSecret({ secret, onDismiss }: { secret: string; onDismiss(): void }) {
+function NewSecret({ name, secret, onDismiss }: NewKey & { onDismiss(): void }) {
   const [isCopied, setCopied] = useState(false);
   const copy = () => navigator.clipboard.writeText(secret).then(() => setCopied(true));
   return (
     <Notice tone="success">
       <div>
-        <p>Copy the new key's secret now. It cannot be shown again.</p>
+        <p>
+          Copy the secret of the new key {name} now. It cannot be shown again. <DatabaseName />
+        </p>
         <code class="secret">{secret}</code>
       </div>
       {/* Browsers offer the clipboard only over HTTPS and on localhost. */}

@@ -1,15 +1,16 @@
 // The browser for collections and their documents.
 
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 
 import type { Client } from "../../api/client";
-import { collectionNames, createCollection } from "../../api/documents";
+import { createCollection, readCollections } from "../../api/documents";
 import { link, navigate } from "../../app/route";
 import { Button, Form, Tabs } from "../../ui/controls";
 import { IDENTIFIER_RULE, NameDialog } from "../../ui/Dialog";
 import { useLoad, useWhileShown } from "../../ui/hooks";
 import { Icon } from "../../ui/Icon";
 import { Empty, Loaded } from "../../ui/states";
+import { clockText } from "../../values/format";
 import type { PageProps } from "../page";
 import { DocumentList } from "./DocumentList";
 import { DocumentPanel } from "./DocumentPanel";
@@ -20,9 +21,11 @@ import { NEW_DOCUMENT, NewDocumentPanel } from "./NewDocumentPanel";
 const VIEWS = ["Documents", "Indexes", "Live events"] as const;
 
 export function DataPage({ client, parts }: PageProps) {
-  const names = useLoad(() => collectionNames(client), []);
+  const names = useLoad(() => readCollections(client), [], { poll: "costly" });
+  const first = useRef<string | undefined>(undefined); // It stays open if another one appears.
+  first.current ??= names.data?.keys().next().value;
   const [dialog, setDialog] = useState<"create" | "open">();
-  const [collection = names.data?.[0], id] = parts;
+  const [collection = first.current, id] = parts;
   const show = useWhileShown(navigate);
   const close = () => setDialog(undefined);
 
@@ -45,16 +48,28 @@ export function DataPage({ client, parts }: PageProps) {
           />
         </div>
         <div class="scroll">
-          {names.data?.map((name) => (
-            <a href={link(["data", name])} aria-current={name === collection} title={name}>
+          {[...(names.data?.keys() ?? [])].map((name) => (
+            <a
+              key={name}
+              href={link(["data", name])}
+              aria-current={name === collection}
+              title={name}
+            >
               <Icon name="table" />
               <span>{name}</span>
             </a>
           ))}
         </div>
+        {names.asOf && <small class="table-note">As of {clockText(names.asOf)}</small>}
       </nav>
       {collection ? (
-        <Collection key={collection} client={client} collection={collection} id={id} />
+        <Collection
+          key={collection}
+          client={client}
+          collection={collection}
+          definition={names.data?.get(collection)}
+          id={id}
+        />
       ) : (
         <div class="stack">
           <Loaded state={names}>
@@ -92,19 +107,19 @@ export function DataPage({ client, parts }: PageProps) {
   );
 }
 
-function Collection({
-  client,
-  collection,
-  id,
-}: {
+interface CollectionProps {
   client: Client;
   collection: string;
+  definition?: string;
   id?: string;
-}) {
+}
+
+function Collection({ client, collection, definition, id }: CollectionProps) {
   const [view, setView] = useState<(typeof VIEWS)[number]>("Documents");
   const [sought, setSought] = useState("");
-  const [revision, setRevision] = useState(0);
-  const refresh = () => setRevision((each) => each + 1);
+  const [refreshes, setRefreshes] = useState(0);
+  const refresh = () => setRefreshes((each) => each + 1);
+  const revision = `${refreshes} ${definition}`;
   const open = (...document: string[]) => navigate(["data", collection, ...document]);
 
   return (

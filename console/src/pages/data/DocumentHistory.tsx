@@ -1,14 +1,17 @@
 // The earlier versions of a document, newest first, each compared with the one that it replaced.
 
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 
 import type { Client } from "../../api/client";
-import { previousVersion, type Address, type Version } from "../../api/documents";
+import type { Address } from "../../api/documents";
+import { lastVersion, previousVersion } from "../../api/history";
+import { contentOf, type Version } from "../../api/stored";
 import { Button } from "../../ui/controls";
-import { Diff } from "../../ui/Diff";
+import { FieldChanges } from "../../ui/Diff";
 import { useLoad } from "../../ui/hooks";
-import { Badge, ErrorNotice, Spinner } from "../../ui/states";
-import { formatFql } from "../../values/format";
+import { Badge, Empty, ErrorNotice, Loaded, Notice, Spinner } from "../../ui/states";
+import { isoTime } from "../../values/format";
 
 const VERSIONS_PER_STEP = 10;
 
@@ -17,9 +20,46 @@ interface Step {
   previous: Version | "created" | "expired" | "forbidden";
 }
 
-const textOf = ({ data, ttl }: Version) => formatFql(data) + (ttl && `\n// Expires ${ttl}`);
+interface Props {
+  client: Client;
+  address: Address;
+}
 
-export function DocumentHistory(props: { client: Client; address: Address; latest: Version }) {
+/** The history of a document that no longer exists. */
+export function DeletedHistory({ client, address }: Props) {
+  const state = useLoad(
+    async (signal) => ({ last: await lastVersion(client, address, signal) }),
+    [],
+  );
+  return (
+    <Loaded state={state}>
+      {({ last }) =>
+        last ? (
+          <>
+            <Notice tone="warning">Document not found. These are its retained versions.</Notice>
+            <DocumentHistory client={client} address={address} latest={last.version}>
+              <li>
+                <p>
+                  <Badge tone="danger">{last.deletedUs ? "deleted" : "expired"}</Badge>
+                  <time class="value">
+                    {last.deletedUs ? isoTime(last.deletedUs) : last.version.ttl}
+                  </time>
+                </p>
+                <FieldChanges before={contentOf(last.version)} after={contentOf()} />
+              </li>
+            </DocumentHistory>
+          </>
+        ) : (
+          <Empty icon="clock" title="Document not found">
+            The collection retains no version of it that your secret may read.
+          </Empty>
+        )
+      }
+    </Loaded>
+  );
+}
+
+export function DocumentHistory(props: Props & { latest: Version; children?: ComponentChildren }) {
   const { client, address, latest } = props;
   const [count, setCount] = useState(VERSIONS_PER_STEP);
   const [known] = useState(() => new Map<string, Step["previous"]>()); // by the time of a version
@@ -36,23 +76,28 @@ export function DocumentHistory(props: { client: Client; address: Address; lates
     }
     return found;
   }
-  const { data: steps = [], isLoading, error } = useLoad(readSteps, [latest.ts, count]);
+  const {
+    data: steps = [],
+    isLoading,
+    error,
+  } = useLoad(readSteps, [], { revision: `${latest.ts} ${count}` });
   const oldest = steps.at(-1)?.previous;
 
   return (
     <div class="scroll padded" tabIndex={0}>
       <ol class="versions" aria-label="Versions">
+        {props.children}
         {steps.map(({ version, previous }) => (
-          <li>
+          <li key={version.ts}>
             <p>
               {previous === "created" && <Badge tone="success">created</Badge>}
               {previous === "expired" && <Badge tone="neutral">oldest retained</Badge>}
               {typeof previous === "object" && <Badge tone="info">updated</Badge>}
               <time class="value">{version.ts}</time>
             </p>
-            <Diff
-              before={typeof previous === "object" ? textOf(previous) : ""}
-              after={textOf(version)}
+            <FieldChanges
+              before={contentOf(typeof previous === "object" ? previous : undefined)}
+              after={contentOf(version)}
             />
           </li>
         ))}

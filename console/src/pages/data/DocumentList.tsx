@@ -1,11 +1,10 @@
 // The documents of a collection that match the user's selection, one page at a time.
 
-import { QueryError } from "faunadb-client";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useState } from "preact/hooks";
 
 import { PAGE_SIZE, readCount, readOutline, readPage } from "../../api/browse";
 import { isCancellation, isTimeout, type Client } from "../../api/client";
-import { useKept } from "../../app/session";
+import { session, useKept } from "../../app/session";
 import { entriesIn, storedSelections, storeEntry } from "../../app/storage";
 import { labelOf } from "../../browse/fields";
 import {
@@ -16,24 +15,27 @@ import {
   type Outline,
   type Selection,
 } from "../../browse/selection";
+import { ColumnChooser, useColumns, type Choices } from "../../ui/Columns";
 import { Button } from "../../ui/controls";
 import { Download } from "../../ui/Download";
 import { useLoad } from "../../ui/hooks";
-import { Empty, ErrorNotice, Loaded, Notice } from "../../ui/states";
+import { Empty, ErrorNotice, FailureNotice, Loaded, Spinner } from "../../ui/states";
 import { ValueTable } from "../../ui/ValueTable";
-import { countText } from "../../values/format";
+import { clockText, countText } from "../../values/format";
+import type { Value } from "../../values/value";
 import { openInEditor } from "../query/draft";
 import { IndexAdvice } from "./IndexAdvice";
 import { SelectionForm } from "./SelectionForm";
 
 const SLOW_MS = 2000;
+const NO_DOCUMENTS: Value[] = [];
 
 interface Props {
   client: Client;
   collection: string;
   selectedId?: string;
-  /** A change of this number reloads the page. */
-  revision: number;
+  /** A change of this value reloads the page. */
+  revision: string;
   onRefresh(): void;
   onIndexCreated(): void;
 }
@@ -44,9 +46,10 @@ export function DocumentList(props: Props) {
   const kept = useKept(key, entriesIn<Selection>(storedSelections).get(key) ?? EVERYTHING);
   const selection = kept.value;
   const select = (next: Selection) => (kept.set(next), storeEntry(storedSelections, key, next));
-  const loaded = useLoad(() => readOutline(client, collection), [revision]);
+  // If it cannot be read again, neither can the page, which reports that.
+  const loaded = useLoad(() => readOutline(client, collection), [], { revision });
   return (
-    <Loaded state={loaded}>
+    <Loaded state={loaded.data ? { ...loaded, error: undefined, asOf: undefined } : loaded}>
       {(outline) => {
         const set = setText(selection, outline);
         const unsorted = setText({ ...selection, sort: undefined }, outline);
@@ -62,7 +65,7 @@ export function DocumentList(props: Props) {
               </Button>
             </div>
             {/* The table outlives a change of the sort, so that its heading keeps the focus. */}
-            <Matches key={unsorted} {...props} {...{ outline, selection, select, set, unsorted }} />
+            <Matches key={unsorted} {...props} {...{ outline, selection, select, set }} />
           </>
         );
       }}
@@ -75,17 +78,25 @@ interface MatchesProps extends Props {
   selection: Selection;
   select(selection: Selection): void;
   set: string;
-  unsorted: string;
 }
 
 function Matches(props: MatchesProps) {
-  const { client, collection, revision, outline, selection, select, set, unsorted } = props;
+  const { client, collection, revision, outline, selection, select, set } = props;
   const [position, setPosition] = useState({ set, number: 0 });
   const number = position.set === set ? position.number : 0;
   const setNumber = (next: number) => setPosition({ set, number: next });
   const page = useLoad(
-    (signal) => readPage(client, outline, set, number, signal),
-    [set, number, revision],
+    async (signal) => ({ number, ...(await readPage(client, outline, selection, number, signal)) }),
+    [set, number],
+    { poll: "costly", revision: `${revision} ${outline.computed}` },
+  );
+  const { documents = NO_DOCUMENTS, avoided } = page.data ?? {};
+  const isPastEnd = page.data?.number === number && number > 0 && documents.length === 0;
+  useLayoutEffect(() => void (isPastEnd && setNumber(number - 1)), [isPastEnd, number]);
+  const rows = useMemo(() => documents.slice(0, PAGE_SIZE), [documents]);
+  const columns = useColumns(
+    session.slot<Choices>(`columns ${client.path} ${collection}`, []),
+    rows,
   );
   const [slowSet, setSlowSet] = useState("");
   useEffect(() => {
@@ -93,7 +104,7 @@ function Matches(props: MatchesProps) {
     return () => clearTimeout(timer);
   }, [page.isLoading, set]);
   const isUnfinished = isTimeout(page.error) || isCancellation(page.error);
-  const hasNext = page.data !== undefined && page.data.documents.length > PAGE_SIZE;
+  const hasNext = documents.length > PAGE_SIZE;
   const { sort, search, filters } = selection;
   const index = searchedIndex(selection, outline);
   const sorted = sort?.path.length === 1 ? { ...sort, column: `${sort.path[0]}` } : undefined;
@@ -110,18 +121,21 @@ function Matches(props: MatchesProps) {
       {(slowSet === set || isUnfinished) && (
         <IndexAdvice {...props} onCreated={props.onIndexCreated} />
       )}
-      {page.data && <Failures failures={page.data.failures} />}
+      <FailureNotice failures={page.data?.failures} />
       <Loaded state={page}>
-        {({ documents }) =>
+        {({ number: shown }) =>
           documents.length ? (
             <ValueTable
               label="Documents"
-              rows={documents.slice(0, PAGE_SIZE)}
+              rows={rows}
+              columns={columns}
               selectedId={props.selectedId}
               isBusy={page.isLoading}
               sorted={sorted}
               onSort={sortBy}
             />
+          ) : shown > 0 ? (
+            <Spinner />
           ) : (
             <Empty icon="file" title={search || filters.length ? "No matches" : "No documents"}>
               {search && index ? (
@@ -149,12 +163,21 @@ function Matches(props: MatchesProps) {
         ) : (
           <Button kind="quiet" icon="refresh" label="Refresh" onClick={props.onRefresh} />
         )}
-        <Download client={client} name={collection} source={set} />
+        <Download
+          client={client}
+          name={collection}
+          source={{ set: setText(selection, outline, avoided), outline }}
+        />
+        <ColumnChooser columns={columns} />
         <span class="stats" role="status" aria-label="Position">
           <span>Page {number + 1}</span>
           {page.data &&
             (hasNext || number > 0 ? (
-              <Count key={revision} client={client} set={unsorted} />
+              <Count
+                key={revision}
+                client={client}
+                set={setText({ ...selection, sort: undefined }, outline, avoided)}
+              />
             ) : (
               <span>{countText(page.data.documents.length, "document")}</span>
             ))}
@@ -170,28 +193,23 @@ function Matches(props: MatchesProps) {
   );
 }
 
-function Failures({ failures }: { failures: Map<string, Error> }) {
-  const [first] = failures.values();
-  if (!first) return null;
-  return (
-    <Notice tone="warning">
-      <div>
-        <p>
-          A computed field fails for {failures.size === 1 ? "document" : "the documents"}{" "}
-          {[...failures.keys()].join(", ")}. The table shows only the stored fields there.
-        </p>
-        <pre>{(first instanceof QueryError && first.summary) || first.message}</pre>
-      </div>
-    </Notice>
-  );
-}
-
 /** The size of a set. A count that takes long runs only if the user asks for it. */
 function Count({ client, set }: { client: Client; set: string }) {
   const [requests, setRequests] = useState(0);
   const timeoutMs = requests ? undefined : SLOW_MS;
-  const count = useLoad((signal) => readCount(client, set, { signal, timeoutMs }), [requests]);
-  if (count.data !== undefined) return <span>{countText(count.data, "document")}</span>;
+  const count = useLoad(
+    (signal) => readCount(client, set, { signal, timeoutMs }),
+    [requests, set],
+    { poll: "costly" },
+  );
+  if (count.data !== undefined) {
+    return (
+      <span>
+        {countText(count.data, "document")}
+        {count.asOf && ` as of ${clockText(count.asOf)}`}
+      </span>
+    );
+  }
   if (count.isLoading) {
     return (
       <button type="button" class="link" onClick={count.cancel}>

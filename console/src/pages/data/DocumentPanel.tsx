@@ -5,26 +5,24 @@ import { useEffect, useState } from "preact/hooks";
 import type { Client } from "../../api/client";
 import {
   deleteDocument,
-  isForbidden,
   readDocument,
   recreateDocument,
   saveDocument,
   type Address,
-  type Missing,
-  type Version,
 } from "../../api/documents";
+import { contentOf, isForbidden, type Missing, type Version } from "../../api/stored";
 import { link } from "../../app/route";
 import { useUnsaved } from "../../app/session";
 import { Button, Tabs } from "../../ui/controls";
 import { Dialog } from "../../ui/Dialog";
-import { Diff } from "../../ui/Diff";
+import { FieldChanges } from "../../ui/Diff";
 import { useAction, useLoad, useWhileShown } from "../../ui/hooks";
 import { Empty, ErrorNotice, Loaded, Notice } from "../../ui/states";
 import { formatFql, shortTime } from "../../values/format";
 import { changes, merge } from "../../values/merge";
 import { parseFields } from "../../values/parse";
 import type { Fields } from "../../values/value";
-import { DocumentHistory } from "./DocumentHistory";
+import { DeletedHistory, DocumentHistory } from "./DocumentHistory";
 import { FieldsEditor, Panel } from "./Panel";
 
 const VIEWS = ["Fields", "History"] as const;
@@ -34,13 +32,21 @@ const CHANGED = "This document has changed since you opened it.";
 interface Draft {
   base: Fields;
   text: string;
+  /** The latest version that was read, which outlives the document and the connection. */
+  seen: Version;
+}
+
+/** The version with which the dialog opened, and the one that the user consents to delete. */
+interface Deletion {
+  opened: Version;
+  shown: Version;
 }
 
 interface Props {
   client: Client;
   address: Address;
-  /** A change of this number reloads the document. */
-  revision: number;
+  /** A change of this value reloads the document. */
+  revision: string;
   onChanged(): void;
   onClose(): void;
 }
@@ -51,8 +57,13 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
   const draft = useUnsaved<Draft>(`edit ${client.path} ${title}`, work);
   const { start, reset, isBusy, error } = useAction(work, `save ${client.path} ${title}`);
   const [view, setView] = useState<(typeof VIEWS)[number]>("Fields");
-  const [doomed, setDoomed] = useState<Version>();
-  const current = useLoad(() => readDocument(client, address), [revision], { isPolled: true });
+  const [doomed, setDoomed] = useState<Deletion>();
+  const current = useLoad(() => readDocument(client, address), [], { poll: "cheap", revision });
+  const latest = typeof current.data === "object" ? current.data : undefined;
+  useEffect(
+    () => void (latest && draft.value && draft.set({ ...draft.value, seen: latest })),
+    [latest?.ts],
+  );
   const close = useWhileShown(onClose);
   const discard = () => (draft.set(undefined), reset());
   useEffect(() => () => void (draft.value || reset()), []);
@@ -60,8 +71,8 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
   useEffect(() => void (isMissing && onChanged()), [isMissing]); // Remove it from the list too.
 
   function edit(text: string, found: Version | Missing) {
-    const base = draft.value?.base ?? (found as Version).data;
-    draft.set(text === formatFql(base) && !isBusy ? undefined : { base, text });
+    const { base = (found as Version).data, seen = found as Version } = draft.value ?? {};
+    draft.set(text === formatFql(base) && !isBusy ? undefined : { base, text, seen });
   }
 
   const save = (found: Version | Missing) =>
@@ -72,22 +83,26 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
       try {
         current.replace(
           typeof found === "string"
-            ? await recreateDocument(client, address, fields)
-            : await saveDocument(client, address, found, sent.base, fields),
+            ? await recreateDocument(client, address, sent.seen, fields)
+            : await saveDocument(client, address, sent.base, fields),
         );
         // Text that was typed meanwhile is an edit of the text that was saved.
-        draft.set(draft.value === sent ? undefined : { base: fields, text: draft.value!.text });
+        draft.set(draft.value === sent ? undefined : { ...draft.value!, base: fields });
         return "Your changes were saved.";
       } finally {
         onChanged();
       }
     });
 
-  async function remove(version: Version) {
+  async function remove({ opened, shown }: Deletion) {
     try {
-      await deleteDocument(client, address, version);
+      await deleteDocument(client, address, shown);
       discard();
       close();
+    } catch (problem) {
+      const found = await readDocument(client, address).catch(() => shown);
+      setDoomed(typeof found === "object" ? { opened, shown: found } : undefined);
+      throw problem;
     } finally {
       onChanged();
     }
@@ -111,7 +126,12 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
       <ErrorNotice error={error} />
       <div class="toolbar bottom">
         {typeof found !== "string" && (
-          <Button kind="quiet" icon="trash" disabled={isBusy} onClick={() => setDoomed(found)}>
+          <Button
+            kind="quiet"
+            icon="trash"
+            disabled={isBusy}
+            onClick={() => setDoomed({ opened: found, shown: found })}
+          >
             Delete
           </Button>
         )}
@@ -130,7 +150,7 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
 
   return (
     <Panel title={title} onClose={onClose}>
-      <Loaded state={current}>
+      <Loaded state={current} fallback={draft.value?.seen}>
         {(found) =>
           typeof found !== "string" ? (
             <>
@@ -161,9 +181,16 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
             <Empty icon="key" title="No permission">
               Your secret may not read this document.
             </Empty>
+          ) : view === "History" ? (
+            <DeletedHistory client={client} address={address} />
           ) : (
             <Empty icon="file" title="Document not found">
               It was deleted, has expired or never existed.
+              <p class="examples">
+                <Button icon="clock" onClick={() => setView("History")}>
+                  History
+                </Button>
+              </p>
             </Empty>
           )
         }
@@ -176,7 +203,11 @@ export function DocumentPanel({ client, address, revision, onChanged, onClose }:
         >
           <p>
             Document {address.id} will be deleted from {address.collection}.
+            {doomed.shown.ts !== doomed.opened.ts && " It now has these changes:"}
           </p>
+          {doomed.shown.ts !== doomed.opened.ts && (
+            <FieldChanges before={contentOf(doomed.opened)} after={contentOf(doomed.shown)} />
+          )}
         </Dialog>
       )}
     </Panel>
@@ -206,7 +237,7 @@ function OtherChange(props: { draft: Draft; found: Version | Missing; onResolve(
   const [own, other] = [parsedOrBase(draft), found.data];
   const { conflicts } = merge(draft.base, own, other);
   const prefer = (first: Fields, second: Fields) => () =>
-    onResolve({ base: other, text: formatFql(merge(draft.base, first, second).merged) });
+    onResolve({ ...draft, base: other, text: formatFql(merge(draft.base, first, second).merged) });
   return (
     <Notice tone={conflicts.length ? "warning" : "info"}>
       <div>
@@ -222,7 +253,7 @@ function OtherChange(props: { draft: Draft; found: Version | Missing; onResolve(
             <Button onClick={prefer(other, own)}>Keep their values</Button>
           </p>
         )}
-        <Diff before={formatFql(draft.base)} after={formatFql(other)} />
+        <FieldChanges before={draft.base} after={other} />
       </div>
     </Notice>
   );

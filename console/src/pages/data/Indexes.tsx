@@ -24,7 +24,7 @@ function Progress({ index, total }: { index: Index; total?: number }) {
 }
 
 export function Indexes({ client, collection }: { client: Client; collection: string }) {
-  const indexes = useLoad(() => readIndexes(client, collection), [], { isPolled: true });
+  const indexes = useLoad(() => readIndexes(client, collection), [], { poll: "cheap" });
   const isBuilding = indexes.data?.some(({ status }) => status === "building") ?? false;
   const all = `${moduleText(collection)}.all()`;
   const total = useLoad(

@@ -1,80 +1,113 @@
 // The changes to a collection as they happen, newest first.
 
-import type { ChangeEvent } from "faunadb-client";
-import { useEffect, useState } from "preact/hooks";
+import { EventError } from "faunadb-client";
+import { useEffect, useMemo, useState } from "preact/hooks";
 
 import type { Client } from "../../api/client";
+import { changeSource, watch, type Change } from "../../api/history";
+import { contentOf } from "../../api/stored";
 import { documentLink } from "../../app/route";
+import { useKept } from "../../app/session";
 import { Button } from "../../ui/controls";
-import { Badge, Empty, ErrorNotice } from "../../ui/states";
+import { FieldChanges } from "../../ui/Diff";
+import { Badge, Empty, ErrorNotice, Notice } from "../../ui/states";
 import { Cell } from "../../ui/ValueTable";
-import { fieldsOf, textOf, time, type Value } from "../../values/value";
-
-type Change = ChangeEvent<Value>;
+import { isoTime } from "../../values/format";
+import { time } from "../../values/value";
 
 const CHANGES_MAX = 200;
 const TONES = { add: "success", update: "info", remove: "danger" } as const;
 
+/** The events so far, and the position from which the stream continues after a visit elsewhere. */
+interface Log {
+  changes: Change[];
+  token?: string;
+  cursor?: string;
+  hasGap?: boolean;
+}
+
 function Row({ collection, change }: { collection: string; change: Change }) {
-  const fields = new Map(fieldsOf(change.data));
-  const id = textOf(fields.get("id"));
-  for (const name of ["id", "coll", "ts"]) fields.delete(name);
+  const [before, after] = useMemo(() => [contentOf(change.before), contentOf(change.after)], []);
   return (
     <tr>
       <td>
         <Badge tone={TONES[change.type]}>{change.type}</Badge>
       </td>
       <td>
-        <Cell value={time(new Date(change.txnTs / 1000).toISOString())} />
+        <Cell value={time(isoTime(change.txnTs))} />
       </td>
       <td>
-        <a class="value" href={documentLink(collection, id)}>
-          {id}
+        <a class="value" href={documentLink(collection, change.id)}>
+          {change.id}
         </a>
       </td>
       <td class="rest">
-        <Cell value={fields} />
+        {change.type === "update" && !change.before && (
+          <small>Your secret may not read the earlier version, so these are all fields.</small>
+        )}
+        <FieldChanges before={before} after={after} />
       </td>
     </tr>
   );
 }
 
 export function LiveEvents({ client, collection }: { client: Client; collection: string }) {
-  const [changes, setChanges] = useState<Change[]>([]);
+  const log = useKept<Log>(`events ${client.path} ${collection}`, { changes: [] });
+  const update = (part: Partial<Log>) => log.set({ ...log.value, ...part });
+  const { changes, hasGap } = log.value;
   const [isConnected, setConnected] = useState(false);
   const [error, setError] = useState<Error>();
   const [attempt, setAttempt] = useState(0);
 
   useEffect(() => {
     const controller = new AbortController();
-    async function watch() {
-      const options = { signal: controller.signal, onConnection: setConnected };
-      for await (const change of client.watch(collection, options)) {
-        setChanges((all) => [change, ...all].slice(0, CHANGES_MAX));
+    async function follow() {
+      const token = log.value.token ?? (await changeSource(client, collection));
+      update({ token });
+      const options = {
+        cursor: log.value.cursor,
+        signal: controller.signal,
+        onConnection: setConnected,
+      };
+      for await (const change of watch(client, token, options)) {
+        update({
+          cursor: change.cursor,
+          changes: [change, ...log.value.changes].slice(0, CHANGES_MAX),
+        });
       }
     }
     setError(undefined);
     setConnected(false);
-    watch().catch(setError);
+    follow().catch((problem) => {
+      if (!log.value.token) return setError(problem);
+      update({ token: undefined, cursor: undefined, hasGap: true });
+      const isTooOld =
+        problem instanceof EventError && problem.code === "invalid_stream_start_time";
+      if (isTooOld) setAttempt(attempt + 1);
+      else setError(problem);
+    });
     return () => controller.abort();
   }, [attempt]);
 
   return (
     <>
       <ErrorNotice error={error} onRetry={() => setAttempt(attempt + 1)} />
+      {hasGap && !error && (
+        <Notice tone="warning">The stream began again, so some events may be missing.</Notice>
+      )}
       {changes.length === 0 ? (
         <Empty icon="pulse" title="No changes yet">
           Writes to {collection} appear here as they are committed.
         </Empty>
       ) : (
         <div class="scroll" tabIndex={0}>
-          <table aria-label="Events">
+          <table class="events" aria-label="Events">
             <thead>
               <tr>
                 <th>Event</th>
                 <th>Time (UTC)</th>
                 <th>ID</th>
-                <th>Fields</th>
+                <th>Changes</th>
               </tr>
             </thead>
             <tbody>
@@ -95,7 +128,7 @@ export function LiveEvents({ client, collection }: { client: Client; collection:
           )}
         </span>
         <span class="stats">The latest {CHANGES_MAX} events are shown.</span>
-        <Button disabled={!changes.length} onClick={() => setChanges([])}>
+        <Button disabled={!changes.length} onClick={() => update({ changes: [], hasGap: false })}>
           Clear
         </Button>
       </div>

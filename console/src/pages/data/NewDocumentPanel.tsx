@@ -38,7 +38,11 @@ export function NewDocumentPanel({ client, collection, onCreated, onClose }: Pro
   const create = () =>
     start(async () => {
       const sent = draft.value;
-      const id = await createDocument(client, collection, parseFields(sent ?? template.data!));
+      const id = await createDocument(
+        client,
+        collection,
+        parseFields(sent ?? template.data ?? "{}"),
+      );
       if (draft.value === sent) draft.set(undefined);
       show(id);
       return `Document ${id} was created.`;
@@ -46,7 +50,7 @@ export function NewDocumentPanel({ client, collection, onCreated, onClose }: Pro
 
   return (
     <Panel title="New document" onClose={onClose}>
-      <Loaded state={template}>
+      <Loaded state={template} fallback={draft.value === undefined ? undefined : "{}"}>
         {(initial) => (
           <>
             <FieldsEditor

@@ -31,5 +31,5 @@ export function FieldsEditor({ error, ...props }: FieldsEditorProps) {
     error instanceof ParseError
       ? [{ message: error.message, from: error.offset, to: error.offset + 1 }]
       : [];
-  return <Editor label="Document fields" problems={problems} {...props} />;
+  return <Editor label="Document fields" problems={problems} foldsLongArrays {...props} />;
 }

@@ -36,6 +36,16 @@ interface RowProps {
 
 function FilterRow({ filter, fields, onChange, onRemove }: RowProps) {
   const { path, operator, kind, text } = filter;
+
+  /** Change the field. What the user has chosen stays, and the rest follows the field. */
+  function rename(label: string) {
+    const [usual, field] = [filterOn(fieldNamed(labelOf(path), fields)), fieldNamed(label, fields)];
+    const next = filterOn(field, text);
+    if (operator !== usual.operator) next.operator = operator;
+    if (kind !== usual.kind && !field.kind) next.kind = kind;
+    onChange(next);
+  }
+
   return (
     <div class="filter" role="group" aria-label="Filter">
       <input
@@ -45,7 +55,7 @@ function FilterRow({ filter, fields, onChange, onRemove }: RowProps) {
         placeholder="Field"
         required
         value={labelOf(path)}
-        onInput={(event) => onChange(filterOn(fieldNamed(event.currentTarget.value, fields), text))}
+        onInput={(event) => rename(event.currentTarget.value)}
       />
       <Select
         label="Condition"

@@ -3,15 +3,16 @@
 import { QueryError } from "faunadb-client";
 import { useRef, useState } from "preact/hooks";
 
-import { useKept, useSlot } from "../../app/session";
+import { Slot, useKept, useSlot } from "../../app/session";
 import { completeFrom, readEnvironment, type Environment } from "../../editor/completion";
 import { Editor } from "../../editor/Editor";
 import { findProblems } from "../../editor/problems";
+import type { Choices } from "../../ui/Columns";
 import { Button } from "../../ui/controls";
 import { useAction, useLoad } from "../../ui/hooks";
 import { Empty, ErrorNotice, Notice, Spinner } from "../../ui/states";
 import { countText, formatLine, moduleText } from "../../values/format";
-import type { Value } from "../../values/value";
+import { pageOf, type Value } from "../../values/value";
 import type { PageProps } from "../page";
 import { changeDraft, replaceQuery, resultOf, useQueryDraft, workOf } from "./draft";
 import { addToHistory } from "./history";
@@ -52,7 +53,14 @@ export function QueryPage({ client }: PageProps) {
       changeDraft(client, { isUnsaved: false });
       const scoped = client.as(scope);
       const result = await scoped.run(query, {}, { explain, signal });
-      last.set({ client: scoped, result });
+      const pages = new Slot({ page: pageOf(result.data), firstNewRow: 0 });
+      last.set({
+        client: scoped,
+        result,
+        time: new Date(),
+        loaded: pages,
+        choices: new Slot<Choices>([]),
+      });
       if (result.stats.write_ops > 0) setEnvironment(readEnvironment(client));
       return `The query succeeded, with ${countText(result.stats.write_ops, "write op")}.`;
     });

@@ -3,17 +3,18 @@
 import type { Plan } from "faunadb-client";
 import { useMemo, useState } from "preact/hooks";
 
-import type { Client, QueryResult } from "../../api/client";
 import { nextPage } from "../../api/documents";
-import { useKept } from "../../app/session";
+import { useKept, useSlot } from "../../app/session";
 import { Editor } from "../../editor/Editor";
+import { ColumnChooser, useColumns } from "../../ui/Columns";
 import { Button, Tabs } from "../../ui/controls";
 import { Download } from "../../ui/Download";
 import { useAction } from "../../ui/hooks";
 import { Empty, ErrorNotice, Notice } from "../../ui/states";
 import { ValueTable } from "../../ui/ValueTable";
-import { countText, formatJson } from "../../values/format";
-import { pageOf, type Page, type Value } from "../../values/value";
+import { clockText, countText, formatJson } from "../../values/format";
+import type { Page, Value } from "../../values/value";
+import type { Shown } from "./draft";
 
 type View = "Table" | "JSON" | "Plan";
 
@@ -40,12 +41,11 @@ function Explanation({ plans, summary }: { plans: Plan[]; summary: string }) {
   );
 }
 
-export function Result({ client, result }: { client: Client; result: QueryResult }) {
+export function Result({ client, result, time, loaded, choices }: Shown) {
   const { data, stats, summary } = result;
   const format = useKept<View>("result view", "Table");
   const [view, setView] = useState<View>(stats.plans ? "Plan" : format.value);
-  const [page, setPage] = useState(() => pageOf(result.data));
-  const [firstNewRow, setFirstNewRow] = useState(0);
+  const { page, firstNewRow } = useSlot(loaded).value;
   const more = useAction();
   const list = page?.items ?? (Array.isArray(data) ? data : undefined);
   const json = useMemo(
@@ -53,6 +53,7 @@ export function Result({ client, result }: { client: Client; result: QueryResult
     [view, page],
   );
 
+  const columns = useColumns(choices, list ?? [data]);
   const views: View[] = stats.plans ? ["Table", "JSON", "Plan"] : ["Table", "JSON"];
 
   function select(next: View) {
@@ -62,8 +63,8 @@ export function Result({ client, result }: { client: Client; result: QueryResult
 
   async function loadMore({ items, after }: Page) {
     const next = await nextPage(client, after);
-    setPage({ items: [...items, ...next.items], after: next.after });
-    setFirstNewRow(items.length);
+    if (loaded.value.page?.after !== after) return; // An earlier visit has requested it too.
+    loaded.set({ page: { ...next, items: [...items, ...next.items] }, firstNewRow: items.length });
   }
 
   return (
@@ -76,6 +77,8 @@ export function Result({ client, result }: { client: Client; result: QueryResult
           <span>{countText(stats.read_ops, "read op")}</span>
           <span>{countText(stats.write_ops, "write op")}</span>
         </span>
+        <small>As of {clockText(time)}</small>
+        {view === "Table" && <ColumnChooser columns={columns} />}
         <Download
           client={client}
           name="result"
@@ -100,7 +103,12 @@ export function Result({ client, result }: { client: Client; result: QueryResult
       ) : list?.length === 0 ? (
         <Empty icon="table" title="No results" />
       ) : (
-        <ValueTable label="Result" rows={list ?? [data]} firstNewRow={firstNewRow} />
+        <ValueTable
+          label="Result"
+          rows={list ?? [data]}
+          columns={columns}
+          firstNewRow={firstNewRow}
+        />
       )}
     </>
   );

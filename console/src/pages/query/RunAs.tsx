@@ -5,14 +5,15 @@ import { useState } from "preact/hooks";
 
 import type { Client } from "../../api/client";
 import { readActive } from "../../api/schema";
-import { Button, Field, Select } from "../../ui/controls";
-import { Dialog } from "../../ui/Dialog";
+import { Button, enforce, Field, Select } from "../../ui/controls";
+import { Dialog, IDENTIFIER_RULE } from "../../ui/Dialog";
 import { useLoad } from "../../ui/hooks";
 import { textOf } from "../../values/value";
 
 const OWN = "Your own secret";
 const USER = "A user";
 const BUILT_IN_ROLES = ["server", "server-readonly"];
+const ID_RULE = { pattern: /^-?\d+$/, text: "A document's ID is a number." };
 const REFUSED =
   "The server refused this choice. Check that the role or the document exists. An admin secret " +
   "can run as any role or user, and a server key only as a user.";
@@ -41,6 +42,10 @@ function RunAsDialog({ client, scope, onChange, onClose }: Props & { onClose(): 
   }
 
   async function apply() {
+    if (choice === USER) {
+      enforce(IDENTIFIER_RULE, collection);
+      enforce(ID_RULE, id);
+    }
     try {
       await client.as(chosenScope()).read("null");
     } catch (error) {
@@ -65,8 +70,8 @@ function RunAsDialog({ client, scope, onChange, onClose }: Props & { onClose(): 
       />
       {choice === USER && (
         <>
-          <Field label="Collection" value={collection} onInput={setCollection} pattern="\w+" />
-          <Field label="Document ID" value={id} onInput={setId} pattern="-?\d+" />
+          <Field label="Collection" value={collection} onInput={setCollection} />
+          <Field label="Document ID" value={id} onInput={setId} />
         </>
       )}
     </Dialog>

@@ -6,6 +6,8 @@ import type { Client, QueryResult } from "../../api/client";
 import { link, navigate } from "../../app/route";
 import { session, useSlot, type Slot } from "../../app/session";
 import { entriesIn, storedEditors, storeEntry } from "../../app/storage";
+import type { Choices } from "../../ui/Columns";
+import type { Page } from "../../values/value";
 import { addToHistory, mayBeStored } from "./history";
 
 export interface QueryDraft {
@@ -20,9 +22,19 @@ const keyOf = (client: Client) => `query ${client.path}`;
 
 export const workOf = (client: Client) => ({ title: "Query", link: link(["query"], client.path) });
 
-/** The last result, with the client that has the privileges with which it was read. */
+export interface Shown {
+  /** The client that has the privileges with which the result was read. */
+  client: Client;
+  result: QueryResult;
+  /** The time at which the query ran. */
+  time: Date;
+  /** The rows of all pages that were loaded, and the number of those before the last page. */
+  loaded: Slot<{ page: Page | undefined; firstNewRow: number }>;
+  choices: Slot<Choices>;
+}
+
 export const resultOf = (client: Client) =>
-  session.slot<{ client: Client; result: QueryResult } | null>(`result ${client.path}`, null);
+  session.slot<Shown | null>(`result ${client.path}`, null);
 
 function draftOf(client: Client): Slot<QueryDraft> {
   const stored = entriesIn<QueryDraft>(storedEditors).get(keyOf(client));
@@ -33,9 +45,10 @@ export function changeDraft(client: Client, changes: Partial<QueryDraft>): void 
   const slot = draftOf(client);
   const draft = { ...slot.value, ...changes };
   slot.set(draft);
-  session.track(slot, draft.isUnsaved && draft.text.trim() ? workOf(client) : undefined);
-  const storable = mayBeStored(client, draft.text) ? draft : { ...draft, text: "" };
-  storeEntry(storedEditors, keyOf(client), storable);
+  const isStored = mayBeStored(client, draft.text);
+  const isAtRisk = (draft.isUnsaved || !isStored) && draft.text.trim();
+  session.track(slot, isAtRisk ? workOf(client) : undefined);
+  storeEntry(storedEditors, keyOf(client), isStored ? draft : { ...draft, text: "" });
 }
 
 export function useQueryDraft(client: Client): Slot<QueryDraft> {

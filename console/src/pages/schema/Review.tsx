@@ -7,7 +7,22 @@ import type { Decision, Files, Review } from "../../api/schema";
 import { Dialog } from "../../ui/Dialog";
 import { Diff, MarkedLines } from "../../ui/Diff";
 import { ListNotice, Notice } from "../../ui/states";
+import { changedDefinitions } from "./blocks";
 import { changedFiles, textIn } from "./edits";
+
+/** The changes of a file, each under the name of its definition. */
+export function FileDiff({ file, before, after }: { file: string; before: string; after: string }) {
+  const changed = changedDefinitions(before, after);
+  const parts = changed.length ? changed : [{ name: "order and spacing", before, after }];
+  return parts.map(({ name, ...texts }) => (
+    <section class="definition" aria-label={name}>
+      <h3>
+        {name} <small>{file}</small>
+      </h3>
+      <Diff {...texts} />
+    </section>
+  ));
+}
 
 interface DecisionProps {
   title: string;
@@ -79,10 +94,7 @@ export function ReviewDialog({ active, files, review, onPush, onClose }: ReviewP
         items={review.builds}
       />
       {changedFiles(active, files).map((name) => (
-        <>
-          <h3>{name}</h3>
-          <Diff before={textIn(active, name)} after={textIn(files, name)} />
-        </>
+        <FileDiff file={name} before={textIn(active, name)} after={textIn(files, name)} />
       ))}
       <label class="checkbox">
         <input type="checkbox" checked={onlyStages} onChange={() => setOnlyStages(!onlyStages)} />

@@ -17,16 +17,15 @@ import {
   type Staged,
 } from "../../api/schema";
 import { link } from "../../app/route";
-import { useKept, useUnsaved } from "../../app/session";
+import { useKept, useUnsaved, type Unsaved, type Work } from "../../app/session";
 import { Editor } from "../../editor/Editor";
 import { fsl } from "../../editor/language";
 import { findProblems } from "../../editor/problems";
 import { Button } from "../../ui/controls";
 import { Dialog, NameDialog } from "../../ui/Dialog";
-import { Diff } from "../../ui/Diff";
 import { useAction, useLoad } from "../../ui/hooks";
 import { Icon } from "../../ui/Icon";
-import { ErrorNotice, Loaded, Notice } from "../../ui/states";
+import { DatabaseName, ErrorNotice, Loaded, Notice } from "../../ui/states";
 import type { PageProps } from "../page";
 import {
   changedFiles,
@@ -38,34 +37,56 @@ import {
   type Edits,
 } from "./edits";
 import { commitWhenBuilt, PUSHED } from "./push";
-import { ReviewDialog, type Route } from "./Review";
+import { FileDiff, ReviewDialog, type Route } from "./Review";
 import { IndexNotices, StagedNotice } from "./Status";
 
 const FIRST_FILE = "main.fsl";
 const FILE_RULE = {
-  pattern: /^[\w./-]+\.fsl$/,
-  text: "A name is a path that ends in .fsl, without spaces. A push deletes the empty files.",
+  pattern: /^([\w-][\w.-]*\/)*[\w-][\w.-]*\.fsl$/,
+  text:
+    "A name is a path that ends in .fsl, without spaces, and no part of it starts with a dot. " +
+    "A push deletes the empty files.",
 };
 const EXAMPLE = "collection Customer {\n  name: String\n}";
 
+const NOT_STAGED: Staged = {
+  version: 0,
+  status: "none",
+  pending_summary: "",
+  diff: "",
+  confirm: [],
+  warnings: [],
+};
+
 export function SchemaPage({ client, parts }: PageProps) {
-  const polled = useLoad(() => readAllIndexes(client), [], { isPolled: true });
+  const polled = useLoad(() => readAllIndexes(client), [], { poll: "cheap" });
   const { version, indexes = [] } = polled.data ?? {};
+  // A write to a document or a key can change the status of a staged schema, but not the version.
   const state = useLoad(
-    () => Promise.all([readSchema(client), readStaged(client)]),
-    [version, indexes.filter(isInProgress).length],
+    async () => {
+      const [{ files, mayChange }, staged] = await Promise.all([
+        readSchema(client),
+        readStaged(client),
+      ]);
+      return { active: files, mayChange, staged };
+    },
+    [],
+    { poll: "costly", revision: `${version} ${indexes.filter(isInProgress).length}` },
   );
+  const work = { title: "Schema change", link: link(["schema"], client.path) };
+  const draft = useUnsaved<Edits>(`schema ${client.path}`, work);
+  const bases = draft.value && new Map([...draft.value].map(([name, { base }]) => [name, base]));
   return (
-    <Loaded state={state}>
-      {([active, staged]) => (
+    <Loaded
+      state={state}
+      fallback={bases && { active: bases, mayChange: true, staged: NOT_STAGED }}
+    >
+      {(found) => (
         <SchemaEditor
-          client={client}
-          active={active.files}
-          staged={staged}
-          indexes={indexes}
+          {...{ client, work, draft, indexes, ...found }}
           sought={parts}
           reload={() => (polled.reload(), state.reload())}
-          onPushed={(files) => state.replace([{ ...active, files }, staged])}
+          onPushed={(active) => state.replace({ ...found, active })}
         />
       )}
     </Loaded>
@@ -92,13 +113,12 @@ function StaleNotice(props: { active: Files; edits: Edits; onRebase(edits: Edits
       <div>
         <p>
           The schema has changed since you opened it, so your version cannot be pushed.
-          {!merged && " Copy your edits, discard them, and apply them to the current schema."}
+          {!merged &&
+            " The changes conflict. Copy your edits, discard them, and apply them to the current schema."}{" "}
+          This is the other change:
         </p>
         {stale.map(([name, { base }]) => (
-          <>
-            <p>This is the other change to {name}:</p>
-            <Diff before={base} after={textIn(active, name)} />
-          </>
+          <FileDiff file={name} before={base} after={textIn(active, name)} />
         ))}
       </div>
       {merged && <Button onClick={() => onRebase(merged)}>Keep both changes</Button>}
@@ -108,7 +128,10 @@ function StaleNotice(props: { active: Files; edits: Edits; onRebase(edits: Edits
 
 interface Props {
   client: Client;
+  work: Work;
+  draft: Unsaved<Edits>;
   active: Files;
+  mayChange: boolean;
   staged: Staged;
   indexes: Index[];
   sought: string[];
@@ -116,9 +139,9 @@ interface Props {
   onPushed(files: Files): void;
 }
 
-function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushed }: Props) {
-  const work = { title: "Schema change", link: link(["schema"], client.path) };
-  const draft = useUnsaved<Edits>(`schema ${client.path}`, work);
+function SchemaEditor(props: Props) {
+  const { client, work, draft, active, mayChange, staged, indexes, sought, reload, onPushed } =
+    props;
   const outcome = useKept(`schema outcome ${client.path}`, "");
   const pushing = useAction(work, `schema push ${client.path}`);
   const reviewing = useAction();
@@ -127,10 +150,10 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
   const edits = editsOn(active);
   const files = editedFiles(active, edits);
   const [target] = useState(() => locate(files, sought));
-  const [selected, setSelected] = useState(target?.name ?? "");
+  const [selected, setSelected] = useState(target?.name ?? [...files.keys()].sort()[0] ?? "");
   const [dialog, setDialog] = useState<"file" | "discard">();
   const [reviewed, setReviewed] = useState<{ before: Files; schema: Schema; review: Review }>();
-  useLayoutEffect(() => setEdits(editsOn(active)), [active]);
+  useLayoutEffect(() => setEdits(editsOn(active)), [JSON.stringify([...active])]);
   useLayoutEffect(() => () => outcome.set(""), []);
 
   const names = files.size ? [...files.keys()].sort() : [FIRST_FILE];
@@ -149,7 +172,7 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
     const next = editsOn(active);
     const base = next.get(name)?.base ?? textIn(active, name);
     if (content === base && active.has(name)) next.delete(name);
-    else next.set(name, { base, text: content });
+    else next.set(name, { ...next.get(name), base, text: content });
     setEdits(next);
     report("");
   }
@@ -161,6 +184,7 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
 
   const review = () =>
     reviewing.start(async () => {
+      outcome.set("");
       const { version, files: before } = await readSchema(client);
       const current = editsOn(before);
       if (current.size === 0 || staleEdits(before, current).size > 0) return reload();
@@ -179,7 +203,9 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
     const pushed = new Map([...sent].filter(([, each]) => each.trim()));
     const rest = [...editsOn(pushed)];
     onPushed(pushed);
-    setEdits(new Map(rest.map(([name, each]) => [name, { ...each, base: textIn(pushed, name) }])));
+    setEdits(
+      new Map(rest.map(([name, each]) => [name, { base: textIn(pushed, name), text: each.text }])),
+    );
     outcome.set(PUSHED);
     return PUSHED;
   }
@@ -189,6 +215,12 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
     await pushSchema(client, schema, route !== "push");
     report("");
     if (route === "push") finish(schema.files);
+    else {
+      const sent = [...editsOn(active)];
+      setEdits(
+        new Map(sent.map(([name, each]) => [name, { ...each, staged: schema.files.get(name) }])),
+      );
+    }
     if (route === "build") {
       pushing.start(() =>
         commitWhenBuilt(client, schema.files, confirmed)
@@ -204,7 +236,13 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
       <nav class="list" aria-label="Schema files">
         <div class="toolbar">
           <h2>Files</h2>
-          <Button kind="quiet" icon="plus" label="New file" onClick={() => setDialog("file")} />
+          <Button
+            kind="quiet"
+            icon="plus"
+            label="New file"
+            disabled={!mayChange}
+            onClick={() => setDialog("file")}
+          />
         </div>
         <div class="scroll">
           {names.map((name) => (
@@ -235,9 +273,21 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
           client={client}
           staged={staged}
           isPushing={pushing.isBusy}
+          mayChange={mayChange}
           onFinished={(message) => (report(message), reload())}
         />
-        {outcome.value && <Notice tone="success">{outcome.value}</Notice>}
+        {!mayChange && (
+          <Notice tone="neutral">
+            Only an admin secret can change the schema, or read its roles and access providers.
+          </Notice>
+        )}
+        {outcome.value && (
+          <Notice tone="success">
+            <p>
+              {outcome.value} <DatabaseName />
+            </p>
+          </Notice>
+        )}
         <ErrorNotice error={pushing.error} />
         <IndexNotices indexes={indexes} staged={staged} />
         <StaleNotice active={active} edits={edits} onRebase={setEdits} />
@@ -246,7 +296,7 @@ function SchemaEditor({ client, active, staged, indexes, sought, reload, onPushe
           label="Schema file"
           language={fsl}
           text={text}
-          onChange={(content) => edit(file, content)}
+          onChange={mayChange ? (content) => edit(file, content) : undefined}
           onSubmit={() => canReview && review()}
           problems={findProblems(reviewing.error?.message ?? "", file, text)}
           placeholder={EXAMPLE}

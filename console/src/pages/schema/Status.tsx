@@ -15,12 +15,13 @@ import { Button } from "../../ui/controls";
 import { Dialog } from "../../ui/Dialog";
 import { MarkedLines } from "../../ui/Diff";
 import { useAction } from "../../ui/hooks";
-import { ErrorNotice, ListNotice, Notice } from "../../ui/states";
+import { DatabaseName, ErrorNotice, ListNotice, Notice } from "../../ui/states";
 import { countText } from "../../values/format";
+import { commitAsShown, prepareCommit } from "./push";
 import { DecisionDialog } from "./Review";
 
 const STAGED_STATES = {
-  pending: "A schema is staged, and its indexes are being built.",
+  pending: "A schema is staged, and is not ready yet.",
   ready: "A staged schema is ready to commit.",
   failed: "A schema is staged, but it cannot be committed.",
 };
@@ -68,18 +69,26 @@ interface StagedProps {
   staged: Staged;
   /** True while a push from this tab waits to commit it. */
   isPushing: boolean;
+  mayChange: boolean;
   onFinished(message: string): void;
 }
 
-export function StagedNotice({ client, staged, isPushing, onFinished }: StagedProps) {
+export function StagedNotice({ client, staged, isPushing, mayChange, onFinished }: StagedProps) {
   // A dialog keeps the status that it opened with, so consent covers only what it shows.
   const [asked, setAsked] = useState<{ action: "commit" | "abandon"; shown: Staged }>();
-  const { start, error } = useAction();
-  const ask = (action: "commit" | "abandon") =>
-    start(async () => setAsked({ action, shown: await readStaged(client) }));
+  const actions = { commit: useAction(), abandon: useAction() };
+  const ask = (action: "commit" | "abandon", read: typeof readStaged) => () =>
+    actions[action].start(async () => setAsked({ action, shown: await read(client) }));
   const close = () => setAsked(undefined);
-  const finish = (message: string) => () =>
-    finishStaged(client, asked!.shown, asked!.action).then(() => onFinished(message));
+  async function commit() {
+    await commitAsShown(client, asked!.shown, (shown) => setAsked({ action: "commit", shown }));
+    onFinished("The staged schema was committed.");
+  }
+  async function abandon() {
+    await finishStaged(client, asked!.shown, "abandon");
+    onFinished("The staged schema was abandoned. The active schema is unchanged.");
+  }
+  const isAwaited = isPushing && staged.status !== "failed";
   return (
     <>
       {staged.status !== "none" && (
@@ -87,23 +96,26 @@ export function StagedNotice({ client, staged, isPushing, onFinished }: StagedPr
           <div>
             <p>
               {STAGED_STATES[staged.status]}{" "}
-              {isPushing ? "Keep this tab open, and it is committed." : "It is not in force."}
+              {isAwaited ? "Keep this tab open, and it is committed." : "It is not in force."}{" "}
+              <DatabaseName />
             </p>
-            {staged.status === "failed" && <pre>{staged.pending_summary}</pre>}
+            {staged.pending_summary && <pre>{staged.pending_summary}</pre>}
           </div>
-          <Button onClick={() => ask("abandon")}>Abandon</Button>
-          {staged.status === "ready" && !isPushing && (
-            <Button onClick={() => ask("commit")}>Commit</Button>
+          {mayChange && <Button onClick={ask("abandon", readStaged)}>Abandon</Button>}
+          {mayChange && staged.status === "ready" && !isPushing && (
+            <Button disabled={actions.commit.isBusy} onClick={ask("commit", prepareCommit)}>
+              Commit
+            </Button>
           )}
         </Notice>
       )}
-      <ErrorNotice error={error} />
-      {asked?.action === "commit" && (
+      <ErrorNotice error={actions.commit.error ?? actions.abandon.error} />
+      {asked?.action === "commit" && asked.shown.status === "ready" && (
         <DecisionDialog
           title="Commit the staged schema?"
           decision={asked.shown}
           label="Commit"
-          run={finish("The staged schema was committed.")}
+          run={commit}
           onClose={close}
         />
       )}
@@ -114,7 +126,7 @@ export function StagedNotice({ client, staged, isPushing, onFinished }: StagedPr
           action={{
             label: "Abandon",
             isDestructive: true,
-            run: finish("The staged schema was abandoned. The active schema is unchanged."),
+            run: abandon,
           }}
           onClose={close}
         >

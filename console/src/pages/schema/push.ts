@@ -1,7 +1,17 @@
-// The end of a push that had to be staged, which follows the steps of `faunadb schema push`.
+// The commit of a staged schema, which follows the steps of `faunadb schema push`.
 
 import type { Client } from "../../api/client";
-import { finishStaged, readStaged, reviewSchema, type Files, type Review } from "../../api/schema";
+import {
+  finishStaged,
+  pushSchema,
+  readAllIndexes,
+  readSchema,
+  readStaged,
+  reviewSchema,
+  type Files,
+  type Review,
+  type Staged,
+} from "../../api/schema";
 import { pause, POLL_MS } from "../../ui/hooks";
 
 export const PUSHED = "The schema was pushed.";
@@ -10,13 +20,45 @@ const UNCONFIRMED =
   "The builds have found something that you must confirm. The schema remains staged. " +
   "Commit it or abandon it.";
 
+const OUTDATED = "The effects of the commit have changed. Check them, and confirm again.";
+
+async function readWhenSettled(client: Client): Promise<Staged> {
+  for (;;) {
+    const staged = await readStaged(client);
+    if (staged.status !== "pending") return staged;
+    await pause(POLL_MS);
+  }
+}
+
+/**
+ * Return the decision on a commit. A staged constraint is not enforced, so its count of duplicates
+ * ages. Staging the same files again keeps their indexes, and starts another count.
+ */
+export async function prepareCommit(client: Client): Promise<Staged> {
+  const [{ indexes }, schema] = await Promise.all([
+    readAllIndexes(client),
+    readSchema(client, true),
+  ]);
+  if (indexes.some(({ name, staged }) => staged && !name)) await pushSchema(client, schema, true);
+  return readWhenSettled(client);
+}
+
+/** Commit the schema of the decision `shown`. If it is outdated, pass on the new one and throw. */
+export async function commitAsShown(
+  client: Client,
+  shown: Staged,
+  onOutdated: (staged: Staged) => void,
+) {
+  const staged = await readStaged(client);
+  const effects = ({ version, confirm }: Staged) => JSON.stringify([version, confirm]);
+  if (effects(staged) === effects(shown)) return finishStaged(client, shown, "commit");
+  onOutdated(staged);
+  throw new Error(OUTDATED);
+}
+
 /** Commit the staged `files` when they are ready. Throws if that needs more than `confirmed`. */
 export async function commitWhenBuilt(client: Client, files: Files, confirmed: Review) {
-  let staged = await readStaged(client);
-  while (staged.status === "pending") {
-    await pause(POLL_MS);
-    staged = await readStaged(client);
-  }
+  const staged = await readWhenSettled(client);
   const current = await reviewSchema(client, { version: staged.version, files });
   if (current.staged_schema === "none" && !current.diff) return; // Another client committed it.
   if (current.staged_schema !== "same") throw new Error(REPLACED);
