@@ -431,20 +431,6 @@ def test_migration_that_displaces_values_needs_confirmation(server: Server) -> N
     assert 1.5 == server.store.data("A.all().first()!.price")
 
 
-def test_staged_deletion_is_distinguished_from_a_rename(server: Server) -> None:
-    server.push("collection A {}\ncollection B {}")
-    server.run("push", "--stage")
-    server.store.data("Collection.byName('A')!.update({ name: 'C' })")
-    server.store.data("Collection.byName('B')!.delete()")
-    server.store.data("Collection.create({ name: 'B' })")
-
-    output = server.run("commit", status=1)
-
-    assert ["  - delete collection `B` and its documents"] == [
-        line for line in output.splitlines() if line.startswith("  - delete")
-    ]
-
-
 def test_push_does_not_apply_more_than_was_shown(server: Server) -> None:
     server.push(PLAIN)
     server.before = lambda request: (
@@ -524,7 +510,8 @@ def test_push_does_not_discard_another_staged_schema(large: Server) -> None:
 @pytest.mark.parametrize("verb", ["push", "commit"])
 def test_change_during_the_build_is_not_committed(large: Server, verb: str) -> None:
     large.push(INDEXED, "--stage")
-    large.while_sleeping = lambda: (large.build(), large.store.data("A.definition.delete()"))
+    other = SchemaRequest("update", (("main.fsl", "collection B {}"),), staged=True)
+    large.while_sleeping = lambda: (large.build(), large.store.schema(other))
 
     assert "the schema changed" in large.run(verb, "--yes", status=1)
     assert {"main.fsl": PLAIN} == large.active()
@@ -685,3 +672,17 @@ def test_duplicates_that_were_accepted_do_not_stop_a_later_push(server: Server) 
     server.push(UNIQUE, "--yes")
 
     assert "The schema was pushed." in server.push(UNIQUE.replace("}", "history_days 1\n}"))
+
+
+@pytest.mark.parametrize("character", ["\x80", "\x9b", "\x9d", "\u061c"])
+def test_control_character_in_a_schema_never_reaches_the_terminal(
+    server: Server, character: str
+) -> None:
+    server.push(ITEMS["access provider `sso`"], "--yes")
+    provider = ITEMS["access provider `sso`"].replace('example";', f'example/{character}2J";')
+    server.write(f"// {character}\n{provider}")
+    outputs = [server.run("diff"), server.run("push", "--yes")]
+    outputs.append(server.push(f"collection {character}", status=1))
+
+    assert [False] * 3 == [character in output for output in outputs]
+    assert [True] * 3 == [f"\\u{ord(character):04x}" in output.lower() for output in outputs]

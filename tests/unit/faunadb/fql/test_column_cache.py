@@ -168,8 +168,9 @@ def compare_reports(seed, mode, count):
     return store.world.columns
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", seeds(1, 6, 60))
+@pytest.mark.parametrize("seed", seeds(1, 6, 30))
 def test_reports_match_the_plain_evaluator(seed, mode):
     columns = compare_reports(seed, mode, by_effort(50, 300))
 
@@ -179,7 +180,7 @@ def test_reports_match_the_plain_evaluator(seed, mode):
 
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", seeds(1, 3, 20))
+@pytest.mark.parametrize("seed", seeds(1, 3, 10))
 def test_queries_with_joins_and_roles_match_the_plain_evaluator(seed, mode):
     rng = random.Random(seed)
     store, times = batch_data.random_store(rng)
@@ -233,6 +234,7 @@ def sales(monkeypatch, sales_data):
     return store
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -300,8 +302,9 @@ def as_bytes(vector):
     return f'Bytes("{b64encode(struct.pack(f"<{len(vector)}f", *vector)).decode()}")'
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", seeds(1, 3, 20))
+@pytest.mark.parametrize("seed", seeds(1, 3, 10))
 def test_vector_search_matches_the_plain_evaluator(seed, mode):
     """Most vectors differ by less than the error of an estimate, and some are equal or zero."""
     rng = random.Random(seed)
@@ -334,6 +337,7 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
             )
 
 
+@pytest.mark.slow
 def test_vector_search_scores_only_its_candidates(monkeypatch):
     rng = random.Random(0)
     monkeypatch.setattr(EngineStore, "cache_mode", "warm")

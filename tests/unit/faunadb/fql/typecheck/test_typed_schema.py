@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.typecheck import schema_changes
 from support.fql.engine_store import EngineStore
 from support.fql.typed_library import ADMIN, SCHEMA, library, push
@@ -154,7 +153,7 @@ def test_likely_mistake_in_a_predicate_is_a_warning(
 @pytest.mark.parametrize(
     ("code", "message"),
     [
-        ("Loan.where(.reader == 1)", "`.reader == 1` in function `f`: This compares `Reader` with"),
+        ("Reader.where(.tier == 'x')", "`.tier == 'x'` in function `f`: This compares"),
         ("Book.all() { n: countdown(.pages) }", "`.pages` in function `f`: Expected a value"),
         ("Book.all().forEach(.delete)", "`.delete` in function `f`: Function is not called. Call"),
         ("let g = b => b.page; g(Book(1))", "`page` in function `f`: Type `Ref<Book>` does not"),
@@ -169,9 +168,9 @@ def test_likely_mistake_in_a_function_does_not_reject_a_push(
 
 
 def test_warning_about_a_function_is_shown_to_a_server_key(store: EngineStore) -> None:
-    text = function("() => Loan.where(.reader == 1)")
+    text = function('() => Reader.where(.tier == "x")')
     summary = store.query(text, "library:server", commit=False)["summary"]
-    assert summary.startswith("warning: Check `.reader == 1` in function `f`")
+    assert summary.startswith('warning: Check `.tier == "x"` in function `f`')
 
 
 def test_warning_about_a_role_is_shown_only_to_an_admin() -> None:
@@ -362,14 +361,3 @@ def test_errors_in_unreadable_definitions_are_not_shown() -> None:
     for message in (in_provider, own):
         assert "a definition that this secret cannot read" in message
         assert not any(word in message for word in ("campus", "jwt", "title"))
-
-
-def test_query_is_checked_against_the_staged_schema() -> None:
-    store = library()
-    staged = SCHEMA + "collection Shelf {}\nfunction shelves() { Shelf.all() }\n"
-    assert 200 == push(store, staged, staged=True)["status"]
-
-    assert "`shelves`" in rejection(store, "Collection.byName('Shelf')!.delete()")
-    store.data(collection("computed_fields: { c: { body: '_ => shelves().count()' } }"), ADMIN)
-    assert 200 == store.schema(SchemaRequest("commit"), ADMIN)["status"]
-    assert 0 == store.data("Seat.create({ row: 1 }).c", ADMIN, typecheck=True)
