@@ -42,6 +42,12 @@ DIVERGED = f"{GROUP}/diverged"  # on a PVC: "true" if its member differed from a
 REPLACES = f"{GROUP}/replaces"
 AVOIDED_ZONES = f"{GROUP}/avoided-zones"  # on a pod: the zones ruled out for it, with commas
 ANY_ZONE = f"{GROUP}/any-zone"  # on a PVC: "true" while its member may use a zone that is full
+# On a PVC: the hash of the template with which its member has waited in vain for an autoscaler.
+NO_NODE_ADDED = f"{GROUP}/no-node-added"
+# On a PVC: the hash of the template with which the scheduler found no node for its member.
+REJECTED_TEMPLATE = f"{GROUP}/rejected-template"
+# On the operator's Lease: the `digest` of each watched namespace, with commas, or "" for all.
+WATCHED = f"{GROUP}/watched-namespaces"
 FOR_DRAIN = f"{GROUP}/for-drain"  # on a PVC: "true" if its member replaces one on a drained node
 # On a PVC or a safety backup: the UID of the FaunaRestore that it is for. On a FaunaCluster: the
 # fingerprint of the FaunaRestore that created it.
@@ -55,6 +61,7 @@ RESIZE_ERROR = f"{GROUP}/resize-error"
 RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
+IMAGE = f"{GROUP}/image"  # on the pod of an image check: the members' image that it checks
 REQUESTED_ATTRIBUTES = f"{GROUP}/requested-attributes-class"
 REQUESTED_CLASS = f"{GROUP}/requested-storage-class"
 REQUESTED_SIZE = f"{GROUP}/requested-size"

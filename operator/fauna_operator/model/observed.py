@@ -15,7 +15,7 @@ import msgspec
 from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster.role import ClusterRole, RoleFencing
 from fauna_operator.model.api.cluster.spec import Spec
-from fauna_operator.model.api.cluster.status import ClusterStatus
+from fauna_operator.model.api.cluster.status import ClusterStatus, internal
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
@@ -25,6 +25,7 @@ from fauna_operator.model.certificates import (
 )
 from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.images import ImageCheck
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.nodes import Node, NodeList
 from fauna_operator.model.objects import Object
@@ -56,6 +57,7 @@ class Pod(msgspec.Struct, frozen=True):
     role: str = ""  # value of the role label
     serving: str = "true"  # value of the label that the client Services select; "" if it has none
     template_hash: str = ""
+    image: str = ""
     unschedulable: str = ""  # the scheduler's message; "" unless the pod is unschedulable
     waiting: str = ""  # the container's waiting reason, such as CrashLoopBackOff
     exit_code: int | None = None  # of the last termination; None if there was none
@@ -150,6 +152,8 @@ class Pvc(msgspec.Struct, frozen=True):
     delete_after: float = 0.0  # end of the quarantine; 0 keeps the PVC indefinitely
     volume_name: str = ""  # of its PersistentVolume; "" until it has one
     any_zone: bool = False  # the scheduler has found no node in the zones that were preferred
+    no_node_added: str = ""  # the template for which those zones had no node, even after a wait
+    rejected_template: str = ""  # the template with which its restarted member found no node
     # The next two are read only while the member may need another node; see `observe/nodes.py`.
     affinity: NodeAffinity | None = None  # of its volume; None if unknown
     nodes: tuple[str, ...] | None = None  # that a local volume is pinned to; otherwise None
@@ -350,6 +354,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     writes: str | None = None  # as in `Disk`, for the whole cluster; None except on the leader
     disk: Disk = Disk()
     version: str = ""
+    feature_level: int = 0  # the highest that this member supports; 0 if unknown
     cluster_feature_level: int = 1  # the feature level that all members support
     certificates: LoadedCertificates | None = None
     configuration: Configuration | None = None
@@ -414,9 +419,7 @@ class TemplateHistory(msgspec.Struct, frozen=True):
     good: str = ""  # hash of the last template with which all members were Ready
     spec: Spec | None = None  # the spec that rendered the good template
     failed: str = ""  # hash of a template with which a member did not become Ready
-    # The cluster's feature level when `good` was recorded. A rollback is impossible once the level
-    # has risen above it.
-    feature_level: int = 1
+    feature_level: int = 1  # of the cluster when `good` was recorded
     default_image: str = DEFAULT_IMAGE  # the operator's default image when `good` was recorded
     # The `Desired.owner_spec` that rendered `failed`. It is None if an upgrade has failed.
     failed_spec: Spec | None = None
@@ -457,7 +460,8 @@ class Inventory(msgspec.Struct, frozen=True):
     certificates: Mapping[int, Certificate] = {}  # by member ID
     client_certificates: Mapping[str, Certificate] = {}  # by role
     certificate_users: tuple[CertificateUser, ...] = ()
-    ca: Authorities | None = None  # None if the CA Secret is missing or unreadable
+    ca: Authorities | None = None  # None if the CA Secret is missing or damaged
+    ca_version: str = ""  # the resourceVersion of that Secret; "" if it is missing
     # The Secrets of FaunaDatabases that lack the new CA. Read only until that CA is published.
     outdated_key_secrets: tuple[str, ...] = ()
     root_secret: RootSecretState = RootSecretState()
@@ -467,6 +471,8 @@ class Inventory(msgspec.Struct, frozen=True):
     nodes: tuple[Node, ...] | None = None
     node_list: NodeList | None = None  # shared by all clusters; None if RBAC denies access
     templates: TemplateHistory = TemplateHistory()
+    image_checks: tuple[ImageCheck, ...] = ()
+    log_reader_images: Mapping[str, str] = {}  # of the archiver and the replayer, by pod name
 
     @property
     def knows_nodes(self) -> bool:
@@ -542,10 +548,17 @@ class Observed(msgspec.Struct, frozen=True):
     @property
     def member_pods(self) -> list[Pod]:
         """The pods, without the terminating ones of removed members. On a dead node, those stay."""
-        if (configuration := self.configuration) is None:
-            return list(self.inventory.pods)
-        members = {peer.id for peer in configuration.members}
-        return [pod for pod in self.inventory.pods if not pod.deleting or pod.member_id in members]
+        return [p for p in self.inventory.pods if not (p.deleting and self.has_left(p.member_id))]
+
+    def has_left(self, member_id: int) -> bool:
+        """Return whether an ID is outside the configuration, or without a leader, was removed."""
+        if (configuration := self.configuration) is not None:
+            return all(peer.id != member_id for peer in configuration.members)
+        last = internal(self.status).get("configuration", {})
+        members = (*last.get("voters", ()), *last.get("learners", ()))
+        return (
+            "voters" in last and member_id <= last["highestMemberID"] and member_id not in members
+        )
 
     def pod(self, member_id: int) -> Pod | None:
         """Return a member's pod, or None if it has none."""

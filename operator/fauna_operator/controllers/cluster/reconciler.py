@@ -19,7 +19,7 @@ import logging
 import random
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -50,6 +50,7 @@ from fauna_operator.controllers.cluster.observe.template_check import TemplateCh
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.plan.independence import has_independent_actions
+from fauna_operator.controllers.cluster.plan.zones import TERMINATION_S_MAX
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
 from fauna_operator.errors import (
@@ -70,6 +71,7 @@ from fauna_operator.model import (
     Observed,
     Plan,
 )
+from fauna_operator.model.actions import IMAGE_RULE
 from fauna_operator.model.api.cluster.status import (
     ClusterStatus,
     cluster_status,
@@ -242,7 +244,9 @@ class ClusterReconciler(Reconciler):
         # Slow retries would outlast the leader's status, which the other actions may require.
         if not decision.actions and await self._retry(actor, decision):
             return 0.0
-        await self._act(actor, decision.actions, decision.rule)
+        # A refused check is no failure of the cluster, and its rule reports it.
+        with suppress(Refused) if decision.rule == IMAGE_RULE else nullcontext():
+            await self._act(actor, decision.actions, decision.rule)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)
         if requeue_after_s > WAITING_S and not (decision.actions or desired.spec.paused):
             await self._propagate_metadata(writer, observed)
@@ -351,7 +355,7 @@ class ClusterReconciler(Reconciler):
         log.info("%s/%s: %s: %s", *self._key, rule, action)
         if isinstance(action, CallLeader):
             await self._call_leader(actor, action)
-        elif isinstance(action, Create) and action.manifest["kind"] == "Pod":
+        elif isinstance(action, Create) and action.manifest["kind"] == "Pod" and rule != IMAGE_RULE:
             await self._create_pod(actor, action)
         else:
             await actor.perform(action)
@@ -457,11 +461,13 @@ class ClusterReconciler(Reconciler):
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
         is_waiting = (decision.waiting or unready) and not decision.awaits_scheduler
-        if desired.spec.scheduling.zone_spread == "Preferred":  # it soon gives up a full zone
-            is_waiting |= (
-                any(p.unschedulable and p.avoided_zones for p in observed.inventory.pods)
-                and not desired.spec.paused
-            )
+        # Some of them soon give up a preferred zone, or return to the last good template.
+        good = observed.inventory.templates.good
+        is_waiting |= not desired.spec.paused and any(
+            pod.avoided_zones or good not in ("", pod.template_hash)
+            for pod in observed.inventory.pods
+            if pod.unschedulable and observed.unready_s.get(pod.uid, 0.0) <= TERMINATION_S_MAX
+        )
         if is_waiting or observed.is_changing_role or unconfirmed_members(observed):
             return WAITING_S
         delay_s = ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S

@@ -6,18 +6,22 @@ from fauna_operator.controllers.cluster.observe.timers import GAP_S_MAX, Timers
 from fauna_operator.controllers.cluster.plan import RULES, Rule, plan
 from fauna_operator.controllers.cluster.plan.resources import report_server_secret
 from fauna_operator.controllers.cluster.plan.view import View
+from fauna_operator.controllers.cluster.plan.zones import AUTOSCALER_S_MAX
 from fauna_operator.controllers.cluster.status.status import status
 from fauna_operator.controllers.cluster.status.topology import leader_finding, topology_findings
 from fauna_operator.model import Action, ClusterIdentity, Desired, Observed, Plan
 from fauna_operator.model.api.units import epoch, seconds
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason
-from fauna_operator.model.observed import NODE_GONE_S_MAX
 from fauna_operator.policy import OperatorPolicy
 
 STEP_S = GAP_S_MAX - 5  # the virtual time that passes when a plan has no actions
 PLANS_MAX = 20_000
 NOT_PREDICTED = "NotPredicted"
+UNPROVEN = (
+    " is unproven. The operator starts it once, and changes no working pod if it fails or is too "
+    "old for the data"
+)
 # The rules for credentials, Services, roles, restores and backups. They depend on Secrets, Jobs and
 # other sites, which the world lacks. A change of the spec makes none of them stop or move a member.
 UNMODELLED = frozenset(
@@ -45,7 +49,7 @@ def predict(
     timers = Timers()
     problems, notes = _begin(world, desired)
     actions: list[Action] = []
-    idle_s_max = seconds(desired.spec.update_strategy.min_ready_duration) + 2 * NODE_GONE_S_MAX
+    idle_s_max = seconds(desired.spec.update_strategy.min_ready_duration) + AUTOSCALER_S_MAX
     elapsed_s = idle_s = 0.0
     available = find_condition(world.status, ConditionType.AVAILABLE).get("reason")
     if "recovery" in world.status or available in (Reason.NO_LEADER, Reason.UNOBSERVED):
@@ -69,6 +73,9 @@ def predict(
             now = epoch(step.staging.next_window)
         elif idle_s > idle_s_max:
             _end(desired, observed, step, problems, notes)
+            notes += (
+                Finding(Reason.IMAGE_UNPROVEN, each + UNPROVEN) for each in sorted(world.unproven)
+            )
             return recorder.forecast(problems, notes), actions
         else:
             elapsed_s, idle_s = elapsed_s + STEP_S, idle_s + STEP_S

@@ -21,6 +21,11 @@ from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.diagnosis import diagnose_pod
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
+from fauna_operator.controllers.cluster.observe.images import (
+    image_check,
+    is_image_check,
+    log_reader_images,
+)
 from fauna_operator.controllers.cluster.observe.nodes import NodeReader
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
 from fauna_operator.controllers.job.observe import parse_job, read_job
@@ -38,6 +43,7 @@ from fauna_operator.model import (
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.enums import RestorePhase
+from fauna_operator.model.images import ImageCheck
 from fauna_operator.model.nodes import NodeList
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.problems import finalizer_problem
@@ -296,6 +302,7 @@ async def _read_inventory(
     issued = {item["metadata"]["name"] for item in owned}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
     ca_secret = secrets.get(names.ca(desired.name), {})
+    ca_version = versions.get(names.ca(desired.name), "")
     objects = {
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
@@ -312,13 +319,14 @@ async def _read_inventory(
     )
     nodes = NodeReader(kube, node_list)
     await nodes.read(pod.node for pod in (*pods, *predecessor_pods))
-    cordoned = {node.name for node in nodes.nodes or () if node.cordoned}
-    # A volume matters only while its member is not ready, is being drained or awaits an update.
+    staying = {node.name for node in nodes.nodes or () if not node.cordoned}
+    # A volume matters only while its member is not ready, is losing its node or awaits an update.
+    # The pod on a deleted Node stays Ready until the garbage collector removes it.
     current = template_hash(desired)
     settled = {
         pod.member_id
         for pod in pods
-        if pod.ready and pod.node not in cordoned and pod.template_hash == current
+        if pod.ready and pod.template_hash == current and (pod.node in staying or not pod.node)
     }
     zone_key = desired.spec.scheduling.zone_key
     pvcs = [
@@ -333,13 +341,18 @@ async def _read_inventory(
         certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
         client_certificates=client_certificates(desired, secrets),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
-        ca=pki.authorities(ca_secret, versions.get(names.ca(desired.name), "")),
+        ca=pki.authorities(ca_secret, ca_version),
+        ca_version=ca_version,
         server_secret_error=server_secret_error,
         lacks_service_name=lacks_service_name,
         root_secret=parse.root_secret(desired, root_secret, found["Secret"]),
         nodes=nodes.nodes,
         node_list=node_list,
         templates=parse_template_history(config_maps.get(f"{desired.name}-template"), desired),
+        image_checks=tuple(
+            [await _diagnose_check(kube, p) for p in own("Pod") if is_image_check(p)]
+        ),
+        log_reader_images=log_reader_images(listed["Pod"].result()),
     )
     return inventory, ca_secret, config_maps.get(f"{desired.name}-identity")
 
@@ -365,6 +378,11 @@ async def _diagnose_members(kube: KubernetesReader, items: list[Object]) -> tupl
         if (pod := parse.pod(item))
     ]
     return tuple(pods)
+
+
+async def _diagnose_check(kube: KubernetesReader, item: Object) -> ImageCheck:
+    check = image_check(item)
+    return msgspec.structs.replace(check, problem=check.problem or await diagnose_pod(kube, item))
 
 
 class _ClientTls(NamedTuple):

@@ -8,6 +8,7 @@ Invariant: hibernation never changes a volume or the Raft configuration.
 """
 
 from fauna_operator.controllers.cluster.plan.fencing import report
+from fauna_operator.controllers.cluster.plan.images import stop_checks
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Delete
 from fauna_operator.model.enums import Reason
@@ -19,8 +20,8 @@ def hibernate(view: View) -> Outcome:
     """Delete all member pods at once, and then end planning."""
     if not view.desired.spec.hibernated:
         return NOTHING
-    inventory = view.observed.inventory
-    if at_risk := [pod.name for pod in inventory.pods if view.holds_deleted_pvc(pod)]:
+    inventory, member_pods = view.observed.inventory, view.observed.member_pods
+    if at_risk := [pod.name for pod in member_pods if view.holds_deleted_pvc(pod)]:
         return Outcome.note(  # not final, so that the later rules replace these members
             Reason.HIBERNATION_BLOCKED,
             f"the PVCs of {', '.join(at_risk)} are being deleted, so stopping these pods would "
@@ -31,9 +32,9 @@ def hibernate(view: View) -> Outcome:
         for pod in inventory.pods
         if not pod.deleting or view.observed.node_is_gone(pod)
     )
-    if deletions:
+    if deletions := (*deletions, *stop_checks(inventory.image_checks)):
         return Outcome(deletions)
-    if pods := (*inventory.pods, *inventory.predecessor_pods):
+    if pods := (*member_pods, *inventory.predecessor_pods):
         message = f"waiting for {', '.join(pod.name for pod in pods)} to terminate"
         if not all(view.observed.node_is_ready(pod) for pod in pods):
             message += (

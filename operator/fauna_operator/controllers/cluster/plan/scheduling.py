@@ -6,17 +6,21 @@ deleted, and the cluster would trade a voter for an empty member. A rule that de
 therefore also deletes the unschedulable pods of new members. They are recreated once all other
 members have a node. If something else deletes a voter's pod, `reclaim_node` takes the node back.
 
-Note: an unschedulable member that has run before is treated differently. The new template may be
-unsatisfiable, and continuing the rollout would take down another voter.
+An unschedulable member that has run before is treated differently. `Placement` cannot know every
+reason for which the scheduler rejects a new template, so `record_rejections` takes the scheduler's
+answer. That member returns to the last good template, and then moves with a successor.
 """
 
+from fauna_operator.controllers.cluster.placement import Placement
 from fauna_operator.controllers.cluster.plan.member_loss import loss_reason
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod
-from fauna_operator.model.actions import Delete
+from fauna_operator.model.actions import Annotate, Delete
+from fauna_operator.model.names import REJECTED_TEMPLATE
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 
 RESCHEDULE_S_MAX = 120.0  # time allowed for a pod to terminate and be scheduled again
+REJECTED_S_MIN = 10.0  # the scheduler's longest backoff, after which it has tried again
 
 
 def is_new(view: View, member_id: int) -> bool:
@@ -79,6 +83,27 @@ def _needs_node(view: View, member_id: int) -> bool:
     return not view.placement.has_stranded_volume(member_id)
 
 
+def record_rejections(view: View) -> Outcome:
+    """Mark the PVC of a member that has data, but no node for a new template. Needs no leader."""
+    observed = view.observed
+    if any(pod.deleting and observed.node_is_ready(pod) for pod in observed.inventory.pods):
+        return NOTHING  # a node is about to become free
+    actions = []
+    for pod in observed.member_pods:
+        is_due = pod.unschedulable and observed.unready_s.get(pod.uid, 0.0) >= REJECTED_S_MIN
+        if not is_due or is_new(view, pod.member_id) or view.was_rejected(pod.member_id):
+            continue
+        pvc, good = observed.pvc(pod.member_id), view.last_good
+        if not (pvc and good and pod.template_hash == view.target_hash != view.hash_of(good)):
+            continue
+        # If no node suits the last good template either, as in a drain, it would not help.
+        if pvc.affinity is None or Placement(good, observed).nodes_for(pod.member_id):
+            target = ("PersistentVolumeClaim", pvc.name, pvc.uid, pvc.resource_version)
+            why = f"unschedulable with the new template: {pod.unschedulable}"
+            actions.append(Annotate(*target, {REJECTED_TEMPLATE: pod.template_hash}, why=why))
+    return Outcome(tuple(actions))
+
+
 def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ...]:
     """Return actions that delete the pending pods that could take the node of `victim`."""
     return tuple(
@@ -95,21 +120,34 @@ def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ..
 
 
 def reclaim_node(view: View) -> Outcome:
-    """Delete the pod of a learner that has taken the only node for a voter. It needs no leader."""
+    """Delete the pod of a learner that has taken the node of a pending voter. It needs no leader.
+
+    A node that seems free may be filled by pods that the operator cannot see. Such a node protects
+    only a learner that is already serving.
+    """
     pods = view.observed.member_pods
     for waiting in pods:
         if not (waiting.unschedulable and _must_return(view, waiting)):
             continue
-        learners = {pod.member_id for pod in pods if _is_learner(view, pod)}
-        if occupants := view.placement.displaceable(waiting.member_id, learners):
+        learners = [pod for pod in pods if _is_learner(view, pod)]
+        if learners and view.placement.nodes_for(waiting.member_id, waiting.avoided_zones):
+            learners = [p for p in learners if not p.ready or not _has_joined(view, p.member_id)]
+        member_ids = {pod.member_id for pod in learners}
+        if occupants := view.placement.displaceable(waiting.member_id, member_ids):
             why = f"{waiting.name} needs its node"
             deletes = (Delete("Pod", p.name, p.uid, p.resource_version, why) for p in occupants)
             return Outcome((*evict_unschedulable_new_members(view, waiting), *deletes))
     return NOTHING
 
 
+def _has_joined(view: View, member_id: int) -> bool:
+    """The rule that records the nonce runs after `reclaim_node`."""
+    pvc = view.observed.pvc(member_id)
+    return pvc is not None and bool(pvc.nonce)
+
+
 def would_take_node(view: View, member_id: int) -> bool:
-    """Return whether a learner's next pod could only run on the only node for a pending voter.
+    """Return whether a learner's next pod would compete with a pending voter for a node.
 
     The scheduler retries the voter after a backoff, so the new pod would get the node first.
     """
@@ -123,7 +161,9 @@ def would_take_node(view: View, member_id: int) -> bool:
     for waiting in view.observed.member_pods:
         if waiting.unschedulable and _must_return(view, waiting):
             nodes = view.placement.nodes_for(waiting.member_id, waiting.avoided_zones)
-            if len(nodes) == 1 and nodes == view.placement.nodes_for(member_id):
+            wanted = {node.name for node in nodes}
+            is_wanted = [node.name in wanted for node in view.placement.nodes_for(member_id)]
+            if any(is_wanted) and (all(is_wanted) or not _has_joined(view, member_id)):
                 return True
     return False
 

@@ -27,7 +27,7 @@ from fauna_operator.model.conditions import (
 )
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import AnyReason, ConditionType, Reason
-from fauna_operator.model.observed import CONTACT_MS_MAX
+from fauna_operator.model.observed import CONTACT_MS_MAX, NODE_GONE_S_MAX
 from fauna_operator.model.problems import PEER_POLICY_HINT
 
 START_REASONS = (Reason.BOOTSTRAPPING, Reason.RESTORING, Reason.RESUMING)  # of Available
@@ -105,7 +105,8 @@ def members_with_volumes(observed: Observed) -> list[MemberStatus]:
 
 def _degraded_in_hibernation(observed: Observed) -> ConditionState:
     kept = {pvc.name for pvc in observed.inventory.pvcs if pvc.phase != "Lost"}
-    claims = [entry.get("claimName", "") for entry in members_with_volumes(observed)]
+    members = members_with_volumes(observed)
+    claims = [e.get("claimName", "") for e in members if not observed.has_left(int(e["memberID"]))]
     if lost := [name for name in claims if name not in kept]:
         return "True", Reason.VOLUME_LOST, f"the volumes of PVCs {', '.join(lost)} no longer exist"
     return "False", Reason.HIBERNATED, ""
@@ -172,6 +173,11 @@ def _shortfall(desired: Desired, observed: Observed, config: Configuration) -> F
 def _unreachable(desired: Desired, observed: Observed, member_ids: list[int]) -> str:
     """Name unreachable members, with the remedy for the first one whose node is NotReady."""
     message = f"the leader cannot reach {member_names(desired, member_ids)}"
+    if gone := [each for each in member_ids if each in observed.node_gone_s]:
+        delay = f"once it has been missing for {NODE_GONE_S_MAX:.0f} s"
+        remedy = f"self-healing, if enabled, replaces the member {delay}"
+        name = desired.member(gone[0])
+        return f"{message}; the node of the local volume of {name} no longer exists, and {remedy}"
     failed = {node.name for node in observed.inventory.nodes or () if not node.ready}
     pods = (observed.pod(each) for each in member_ids if each not in desired.spec.replace_members)
     pod = next((pod for pod in pods if pod and pod.node in failed), None)
