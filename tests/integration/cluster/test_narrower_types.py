@@ -58,15 +58,12 @@ def test_commit_races_with_a_writer_and_survives_a_crash_of_the_leader():
                 with suppress(*CONNECTION_ERRORS):
                     survivor.query(f"let n: Any = {value}; C(1)!.update({{ n: n }}); null")
 
-        def commit():
-            response = schema(survivor, "staged/commit?force=true")
-            print(response.status_code, response.text)
-            return response.is_success
-
         writer = threading.Thread(target=write)
         writer.start()
         try:
-            wait_until(commit, "a commit succeeds")
+            wait_until(
+                lambda: schema(survivor, "staged/commit?force=true").is_success, "a commit succeeds"
+            )
         finally:
             is_committed.set()
             writer.join()

@@ -319,7 +319,7 @@ def test_schema_guide(tmp_path: Path) -> None:
     assert "// Registered customers.\ncollection Customer {\n  name: String" in output
     assert "-   history_days 2" in output
     assert "  - delete function `hello`\nError: nothing was changed." in output
-    assert "will be committed when its indexes are built" in output
+    assert "will be committed when its builds have finished" in output
     assert '"fullName": "No. ' in output
     assert "Staged schema: ready" in output
     assert "The staged schema was committed." in output

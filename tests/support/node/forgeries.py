@@ -86,6 +86,7 @@ def valid_state() -> dict[bytes, bytes]:
     first = {"field": "", "days": 1, "index": "", "migrations": "", "collection": ""}
     migrated = first | {"field": "size: Int", "days": 2, "migrations": MIGRATION}
     staged = migrated | {
+        "field": "size: 1 | Array<{ a: [Ref<Note>] }>",
         "index": "index bySize { terms [.size] }",
         "collection": "collection New {}",
     }

@@ -120,7 +120,7 @@ def push(
         show_result({"outcome": "staged", **_changes(preview)})
     elif preview.builds or preview.staged_schema == "same":
         database.update(files, preview.version, staged=True)
-        echo("The schema is staged, and will be committed when its indexes are built.")
+        echo("The schema is staged, and will be committed when its builds have finished.")
         staged = _await_push(database, files, preview)
         try:
             _approve(staged, preview, is_confirmed=is_confirmed, fail_on_warnings=fail_on_warnings)

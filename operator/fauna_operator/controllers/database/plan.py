@@ -283,7 +283,7 @@ def plan_keys(database: Database, observed: Observation, contents: Contents, now
         if key.id in records and not records[key.id].revoke_at and key.expires_in_s is None
     }
     is_staged = isinstance(contents.schema, SchemaDiff) and contents.schema.staging != "none"
-    # Queries list the staged roles, which grant nothing yet. A role that a key has is active.
+    # Members of 0.6.0 list the staged roles, which grant nothing. A role that a key has is active.
     roles = frozenset(key.role for key in contents.keys).union(() if is_staged else contents.roles)
     for spec in declared.values():
         keys = [key for key in contents.keys if key.name == spec.name]
