@@ -1,12 +1,27 @@
 """The interface through which a view reads the column cache (`columns/`). It needs no NumPy."""
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple, Protocol
 
 from faunadb.model.schema import CollectionDefinition, Document, Schema
 from faunadb.model.values import Value
 from faunadb.store.field_decoder import FieldDecoder
 from faunadb.store.writes.buffer import Buffer
+
+ROW_BYTES = 128  # Decoding this much costs as much as a further small document.
+
+
+def weight_of(count: int, size_bytes: int) -> int:
+    """Return the work of reading some documents, as a number of small ones."""
+    return max(count, size_bytes // ROW_BYTES)
+
+
+class Run(NamedTuple):
+    """The documents in the `rows` of a `CachedBlock`, and their stored size."""
+
+    block: Any
+    rows: Any  # a NumPy array
+    size_bytes: int
 
 
 class CachingView(Protocol):
@@ -31,12 +46,21 @@ class CachedCollection(Protocol):
         """Return the result of `DocumentRows.blocks` for the keys within `bounds`."""
         ...
 
-    def find(
-        self, ids: Sequence[int], name: str, count: int
-    ) -> tuple[list[Value], list[int]] | None:
+    def earn(self, total: int) -> None:
+        """Count the `total` weight of this read's lookups towards filling the cache."""
+        ...
+
+    def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """Return the field `name` and the sizes of visible documents, or None if one is uncached.
 
-        The reader has looked up `count` documents so far. The caller records the read.
+        The caller records the read.
+        """
+        ...
+
+    def first_run(self, ids: Sequence[int], names: Iterable[str]) -> Run | None:
+        """Return the first of some visible documents that are in one segment with `names`.
+
+        The caller records the read.
         """
         ...
 

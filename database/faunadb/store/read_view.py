@@ -155,11 +155,12 @@ class ReadView:
         past = None if at is None else self._historical_ts(at, coll)
         is_recorded = past is None or self._is_recorded(past)
         definition = self.schema.collections[coll]
-        cached = partial(self._cached, definition, past) if self._has_cache else None
+        cached = partial(self._cached, definition, past) if self.has_cache else None
         return DocumentLookup(self._buffer, definition, self, past, cached, is_recorded=is_recorded)
 
     @property
-    def _has_cache(self) -> bool:
+    def has_cache(self) -> bool:
+        """Whether a read may now use the column cache."""
         return self.cache is not None and not self._buffer.own
 
     def _cached(self, coll: CollectionDefinition, past: int | None) -> CachedCollection:
@@ -206,7 +207,7 @@ class ReadView:
         blocks = partial(self._buffer.live_blocks, start, end, past, reverse=reverse)
         definition = self.schema.collections.get(coll)
         cached = None
-        if definition is not None and not reverse and self._has_cache:
+        if definition is not None and not reverse and self.has_cache:
             cached = partial(self._cached_blocks, definition, past, (start, end))
         return DocumentRows(pairs, definition, self, self._meter, blocks, cached=cached)
 

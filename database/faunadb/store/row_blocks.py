@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Value
-from faunadb.store.cache_ports import CachedCollection
+from faunadb.store.cache_ports import CachedCollection, Run, weight_of
 from faunadb.store.field_decoder import (
     FieldDecoder,
     document_ids,
@@ -46,6 +46,8 @@ DECODED_BLOCK_BYTES_MAX = 4 * 1024 * 1024  # Uncompressed.
 ROWS_PER_SEEK = 4  # A seek costs about as much as scanning this many documents.
 NEARBY_IDS_MIN = 24  # Fewer documents are always found by seeks.
 CACHED_FROM_LOOKUPS = 256  # A read that finds fewer documents by ID does not try the cache.
+RUN_WEIGHT_MIN = 64  # For shorter runs in a segment, the calls of NumPy cost more than they save.
+RUNS_AVERAGED = 4
 NEARBY_ROWS = 12  # The first block of such a scan, which shows whether it pays.
 NEARBY_PAUSE_BLOCKS = 4  # The blocks that are found by seeks after a scan has not paid.
 _pack_id, unpack_id = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
@@ -148,6 +150,8 @@ class DocumentLookup:
         self._open_cached = open_cached
         self._cached: CachedCollection | None = None
         self._found_count = 0
+        self._found_weight = 0
+        self._run_surplus = RUN_WEIGHT_MIN * RUNS_AVERAGED
         self._buffer = buffer
         self._head = keys.collection_prefix(buffer.scope, coll.id)
         self._counter = counter
@@ -190,7 +194,24 @@ class DocumentLookup:
         if self._open_cached is None or self._found_count < CACHED_FROM_LOOKUPS:
             return None
         self._cached = self._cached or self._open_cached()
-        return self._cached.find(ids, name, self._found_count)
+        return self._cached.find(ids, name)
+
+    def read_run(self, block: Any, end: int, names: Iterable[str]) -> Run | None:
+        """Read the next documents of a block before `end`, if the cache has their fields `names`.
+
+        Return None for good once the runs have been too short, as when the IDs are scattered.
+        """
+        if self._open_cached is None or self._run_surplus < 0:
+            return None
+        self._cached = self._cached or self._open_cached()
+        ids = block.ids(range(block.read_count, end))
+        if (run := self._cached.first_run(ids, names)) is not None:
+            self._found_count += (count := len(run.rows))
+            self._run_surplus += weight_of(count, run.size_bytes) - RUN_WEIGHT_MIN
+            block.read(block.read_count + count)
+            if type(block) is not DocumentBlock:
+                self.count_read(ids[:count], run.size_bytes)
+        return run
 
     def count_read(self, ids: Sequence[int], size_bytes: int) -> None:
         """Record the read of documents that the cache has supplied."""
@@ -202,7 +223,11 @@ class DocumentLookup:
         self._found_count += len(ids)
         for block in self._live_blocks(self._prefixes(ids)):
             record = partial(self._record_part, block.keys)
-            yield DocumentBlock(block, record, self._counter, self._decoder)
+            found = DocumentBlock(block, record, self._counter, self._decoder)
+            self._found_weight += weight_of(len(found), sum(found.sizes))
+            if self._cached is not None and self._found_count >= CACHED_FROM_LOOKUPS:
+                self._cached.earn(self._found_weight)
+            yield found
 
     def _prefixes(self, ids: Sequence[int]) -> list[bytes]:
         return list(map(self._head.__add__, map(_pack_id, ids)))

@@ -26,12 +26,13 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (control, "BATCH_ROWS", (1, 2, 3, 7)),
         (reading, "FIRST_BLOCK_ROWS", (1, 2)),
         (reading, "LARGE_ROWS", (1, 1, 4)),
-        (reading, "PATCHED_ROWS_MIN", (2, 1024, 1024)),
+        (cache, "PATCHED_ROWS_MIN", (2, 1024, 1024)),
         (reading, "SCANNED_PER_LOOKUP", (4, 1000)),
         (segments, "ROWS_MAX", (4, 16, 1000)),
         (cache, "WRITES_MIN", (8, 64)),
         (ordering, "RANKED_VALUES_MAX", (2, 2048, 2048)),
         (row_blocks, "CACHED_FROM_LOOKUPS", (0, 3)),
+        (row_blocks, "RUN_WEIGHT_MIN", (0, 0, 3)),
     ):
         patch.setattr(module, name, rng.choice(sizes))
 

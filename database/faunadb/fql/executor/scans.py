@@ -86,14 +86,30 @@ def uncovered_scan(rt: Runtime, reader: Context, coll: int, at: int | None) -> I
 class Scan:
     """The common part of both kinds of scan. It implements `state.Scan`."""
 
-    __slots__ = ("_base_at", "_slots", "at", "coll", "epoch", "reader")
+    __slots__ = (
+        "_base_at",
+        "_documents",
+        "_slots",
+        "at",
+        "coll",
+        "column_names",
+        "epoch",
+        "reader",
+    )
 
     def __init__(self, rt: Runtime, reader: Context, coll: int, at: int | None) -> None:
         self.epoch, self.at = rt.epoch, at
         self.reader = reader
         self.coll = coll
         self._base_at = rt.base_at
+        self._documents: DocumentLookup | None = None
+        self.column_names: dict[str, None] = {}  # The fields that batches have used.
         self._slots: dict[str, int] = {}  # The position in `Doc.values` of each name used so far.
+
+    def documents(self, rt: Runtime) -> DocumentLookup:
+        """Return the reader of its documents by their IDs."""
+        self._documents = self._documents or rt.view.documents(self.coll, at=self.at)
+        return self._documents
 
     def serves(self, rt: Runtime, doc_at: int | None) -> bool:
         """Return whether a read now would find the same version of a document of this scan.
@@ -154,6 +170,7 @@ class Scan:
 
         `terms` has the terms of each row of the block, unless they are those of this scan.
         """
+        self.column_names[name] = None
         found: list[Value] | None = block.field(name, places)
         return found
 
@@ -219,7 +236,7 @@ class CollectionScan(Scan):
 class IndexScan(Scan):
     """A scan of an index. It reads a document only for a field that the index does not cover."""
 
-    __slots__ = ("_documents", "_exact_terms", "_index", "_rows", "_terms")
+    __slots__ = ("_exact_terms", "_index", "_rows", "_terms")
 
     def __init__(
         self,
@@ -234,7 +251,6 @@ class IndexScan(Scan):
         self._index = index
         self._terms = terms
         self._exact_terms = _EXACT_TERMS_AFTER_WRITE if rt.writes else _EXACT_TERMS
-        self._documents: DocumentLookup | None = None
         self._rows: DocumentRows | None = None  # It decodes the rows that a block has read.
 
     def elements(
@@ -276,17 +292,22 @@ class IndexScan(Scan):
         places: Sequence[int],
         terms: Sequence[Sequence[Value]] | None,
     ) -> list[Value] | None:
+        self.column_names[name] = None
         slot = self._find_slot(name)
         count = len(self._index.values)
         if slot == _IN_DOCUMENT:
-            self._documents = self._documents or rt.view.documents(self.coll, at=self.at)
-            found: list[Value] | None = block.field(self._documents, name, places)
+            found: list[Value] | None = block.field(self.documents(rt), name, places)
             return found
         if slot < count:
             return list(map(itemgetter(slot), block.values(places)))
         if terms is None:
             return [self._terms[slot - count]] * len(places)
         return [terms[place][slot - count] for place in places]
+
+    @property
+    def has_repeats(self) -> bool:
+        """Whether a lookup can have several entries for one document."""
+        return any(value.path.mva for value in self._index.values)
 
     def restrict_terms(self, lookups: Sequence[Sequence[Value]]) -> None:
         """Serve a field from the terms only if its type is the same in all of these lookups."""

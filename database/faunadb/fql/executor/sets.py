@@ -38,6 +38,7 @@ from faunadb.fql.executor.batches.operators import (
     CachedScan,
     Chain,
     Drop,
+    LookupScan,
     Map,
     Numbered,
     Observed,
@@ -277,7 +278,7 @@ class IndexSet(SetValue):
             return self.with_hints(rt, open_set(rt, planned, after, demand))
         else:
             scan = uncovered_scan(rt, reader, self.coll, at)  # A predicate judges the document.
-        found = BlockScan(rt, scan, rows.blocks, self.at, demand)
+        found = LookupScan(rt, scan, rows.blocks, self.at, demand)
         report = "index", self, definition
         return self.with_hints(rt, authorized(rt, found, scan, report, is_readable=is_readable))
 
@@ -290,7 +291,7 @@ class IndexSet(SetValue):
 
     def with_hints(self, rt: Runtime, found: Operator) -> Operator:
         """Record the documents that this set returns, if the caller has asked for hints."""
-        if rt.hints is None:
+        if rt.hints is None or self.origin is None:
             return found
         return Observed(found, lambda column: self.on_results(rt, column.values()))
 

@@ -11,7 +11,7 @@ from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any
 
-from faunadb.fql.executor.batches.operators import Chain, Numbered, Rows, open_set
+from faunadb.fql.executor.batches.operators import AtIds, Chain, Rows, open_set
 from faunadb.fql.executor.scans import INDEX_ROW_STEPS, IndexScan
 from faunadb.fql.executor.sets import (
     LOOKUP_STEPS,
@@ -164,7 +164,7 @@ class Lookups(SetValue):
             sets = [one for one in sets if not one.is_empty(rt)]
         if len(sets) == 1:
             found = open_set(rt, sets[0], _resume(sets[0], after), demand)
-            return Numbered(found, lambda _, position: position[1])
+            return AtIds(found)
         return Rows(self._merged(rt, sets, after))
 
 

@@ -15,10 +15,10 @@ from typing import Any
 
 from faunadb.fql.executor.batches.filters import Authorize
 from faunadb.fql.executor.batches.operators import (
-    BlockScan,
+    AtIds,
     Chain,
     Fallback,
-    Numbered,
+    LookupScan,
     Rows,
     Unusual,
     open_set,
@@ -89,7 +89,7 @@ class PlanOperators:
             lower, upper = reading.bounds(lookups[0].prefix)
             lookup = lookups[0]._replace(lower=lower, upper=upper)
             found = self._entries(lookup, is_backward=base.backward)
-            return self._accepted(Numbered(found, lambda _, position: position[1]))
+            return self._accepted(AtIds(found))
         has_stream = any(map(is_in_id_order, plans))  # It would outrun the scan.
         can_end_early = has_stream and self._demand is Demand.SOME
         is_union = len(plans) < len(self._choice.options)
@@ -175,7 +175,7 @@ class PlanOperators:
             self._plan = None
             self._is_readable = fields.is_free
         base = self._source.base
-        return self._accepted(BlockScan(rt, scan, blocks, base.at, Demand.WHOLE))
+        return self._accepted(LookupScan(rt, scan, blocks, base.at, Demand.WHOLE))
 
     # ------------------------------------------------------------ parts
 
@@ -207,7 +207,7 @@ class PlanOperators:
         terms = lookup.terms
         scan = IndexScan(rt, fields.reader, fields.coll.id, fields.at, plan.index, terms)
         at = self._source.base.at
-        found = BlockScan(rt, scan, rows.blocks, at, self._demand)
+        found = LookupScan(rt, scan, rows.blocks, at, self._demand)
         return reported(rt, found, *self._reading.operation(plan.index))
 
     def _accepted(

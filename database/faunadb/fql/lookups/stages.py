@@ -1,6 +1,7 @@
 """The operators that only a planned read needs. `PlanOperators` combines them."""
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import accumulate, chain, islice
 from operator import and_, eq, ne
 from typing import Any
@@ -13,8 +14,8 @@ from faunadb.fql.lookups.merging import SortKeys
 from faunadb.fql.lookups.reading import ENTRY_STEPS, Traversal
 from faunadb.fql.planner.constraints import Formula, OneOf, member_key
 from faunadb.fql.planner.paths import is_derived
-from faunadb.fql.runtime.columns import Column, selected
-from faunadb.fql.runtime.reading import Batch, Operator
+from faunadb.fql.runtime.columns import Column, Places, selected
+from faunadb.fql.runtime.reading import Batch, Operator, WideBatch
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
 
@@ -73,6 +74,11 @@ class Admit(Filter):
     ) -> None:
         super().__init__(source, on_rejected)
         self._formula = formula
+        self.may_be_wide = source.may_be_wide
+
+    def test_wide(self, rt: Runtime, batch: WideBatch) -> Places:
+        found: Places = batch.passing(partial(self.test, rt))
+        return found
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         assert isinstance(column, Documents)

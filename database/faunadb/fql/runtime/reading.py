@@ -60,6 +60,14 @@ class WideBatch:
     def select(self, places: Any) -> WideBatch:
         raise NotImplementedError
 
+    def positioned(self, position: Callable[[int], Any]) -> WideBatch:
+        """Return this batch with the `position` of each document's ID as that of its element."""
+        raise NotImplementedError
+
+    def passing(self, test: Callable[[Any], list[Any]]) -> Any:
+        """Return the places of the documents that pass a `test` of ordinary columns."""
+        raise NotImplementedError
+
     def narrow(self, places: Any) -> Batch:
         """Return a few elements as an ordinary batch."""
         raise NotImplementedError

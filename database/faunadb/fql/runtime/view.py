@@ -117,6 +117,13 @@ class DocumentLookup(Protocol):
         """Yield the documents with `ids`, which come from an index at the same time."""
         ...
 
+    def read_run(self, block: Any, end: int, names: Iterable[str]) -> tuple[Any, Any, int] | None:
+        """Read the next documents of a block before `end` from one segment of the column cache.
+
+        Return its `CachedBlock`, their rows and their size, or None if it lacks the fields `names`.
+        """
+        ...
+
 
 class DocumentRows(Protocol):
     """One scan of a collection, whose documents stay encoded as opaque rows until they are used."""
@@ -419,6 +426,11 @@ class View(Protocol):
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         """Return a document, or None if it is missing, deleted or expired."""
+        ...
+
+    @property
+    def has_cache(self) -> bool:
+        """Whether a read may now use the column cache."""
         ...
 
     def documents(self, coll: int, *, at: int | None) -> DocumentLookup:

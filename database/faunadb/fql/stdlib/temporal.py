@@ -29,7 +29,7 @@ from faunadb.fql.stdlib.durations import (
     offset_nanos,
     unit_nanos,
 )
-from faunadb.model.times import days_to_date, parse_date, parse_time
+from faunadb.model.times import date_to_days, days_to_date, parse_date, parse_time
 from faunadb.model.values import TRANSACTION_TIME, Date, Long, Time
 from faunadb.model.zones import from_local_s, start_of_day_s, utc_offset_s
 
@@ -347,8 +347,13 @@ _DAY_IN = {
     "day": lambda _: 1,
     "week": day_of_week,
     "month": lambda days: days_to_date(days)[2],
+    "quarter": lambda days: days - _first_day_of_quarter(*days_to_date(days)[:2]) + 1,
     "year": day_of_year,
 }
+
+
+def _first_day_of_quarter(year: int, month: int) -> int:
+    return date_to_days(year, month - (month - 1) % 3, 1)
 
 
 def _local_days(time: Time, zone: tzinfo) -> int:
@@ -380,14 +385,20 @@ def to_date(rt: Runtime, this: Time, zone: str = "UTC") -> Date:
     extension=True,
 )
 def start_of(rt: Runtime, this: Time, period: str, zone: str = "UTC") -> Time:
-    """Return the start of the "day", "week", "month" or "year" in a [time zone](#time-zones).
+    """Return the start of the "hour", "day", "week", "month", "quarter" or "year".
 
-    A week starts on Monday. The default zone is UTC.
+    A week starts on Monday. The default [time zone](#time-zones) is UTC. An hour that is repeated
+    when the clocks go back has two starts.
 
     Time("2024-03-31T12:00:00Z").startOf("week", "Europe/Berlin") // => Time("2024-03-24T23:00:00Z")
     """
+    if period == "hour":
+        seconds = this.nanos // NANOS
+        local_s = seconds + utc_offset_s(parse_zone(rt, zone), seconds)
+        return checked_time((seconds - local_s % 3600) * NANOS)
     if (day_in := _DAY_IN.get(period)) is None:
-        raise invalid_argument("period", 'expected "day", "week", "month" or "year"')
+        expected = 'expected "hour", "day", "week", "month", "quarter" or "year"'
+        raise invalid_argument("period", expected)
     days = _local_days(this, parsed := parse_zone(rt, zone))
     return _start(rt, days + 1 - day_in(days), parsed)
 

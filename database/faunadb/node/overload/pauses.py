@@ -66,7 +66,7 @@ class TimeLimit:
         self._has_restarted = False
 
     def uncounted(self) -> AbstractContextManager[None]:
-        """Add the CPU time of a block to `extra_s`, by which the ceiling is raised."""
+        """Add the CPU time and the disk waits of a block to `extra_s`, which raises the ceiling."""
         return nullcontext()
 
     def check(self) -> None:
@@ -136,7 +136,7 @@ class Evaluation[T](TimeLimit):
 
     @contextmanager
     def uncounted(self) -> Iterator[None]:
-        self._uncounted_from_s = self.cpu_s()
+        self._uncounted_from_s = self.cpu_s() + self._disk_s()
         before_s = self.extra_s
         try:
             yield
@@ -150,9 +150,9 @@ class Evaluation[T](TimeLimit):
 
     def _add_uncounted(self) -> None:
         if self._uncounted_from_s is not None:
-            cpu_s = self.cpu_s()
-            self.extra_s += cpu_s - self._uncounted_from_s
-            self._uncounted_from_s = cpu_s
+            work_s = self.cpu_s() + self._disk_s()
+            self.extra_s += work_s - self._uncounted_from_s
+            self._uncounted_from_s = work_s
 
     def memory_bytes(self) -> int:
         """Return the memory of the process, without its growth during the pauses."""

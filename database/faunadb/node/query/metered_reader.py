@@ -157,6 +157,7 @@ class MeteredReader(Meter, BlockSource):
     def credit(self, rows: int) -> None:
         self._limit.extra_s += rows * CACHED_ROW_S
         self.budget.reserve_steps += rows * ROW_STEPS
+        self._keys_max += rows  # for their index entries
 
     def charge_memory(self, size_bytes: int) -> None:
         if size_bytes > MEMORY_ON_LOOP_BYTES:  # The work for one charge cannot be interrupted.

@@ -25,6 +25,7 @@ TABLES_MAX = 1024
 IDLE_S = 60.0  # A table or a field that has not been used for this long gives way to any other.
 EXPIRY_S = 3600.0  # Such a table is dropped even if there is room.
 WRITES_MIN = 4096  # The log of a table holds this many writes, and more as the table grows.
+PATCHED_ROWS_MIN = 1024
 _ROWS_PER_WRITE = 4
 _WRITE_BYTES = 16
 _ID = slice(keys.HEAD_BYTES, keys.HEAD_BYTES + keys.ID_BYTES)
@@ -33,23 +34,34 @@ Tenant = tuple[int, ...]  # The numbers of a database and of its ancestors, from
 
 
 class Slot(NamedTuple):
-    """The `segment` of the IDs from `low` to `high` inclusive, with all writes up to `ts`."""
+    """The `segment` of the IDs from `low` to `high` inclusive, with all writes up to `ts`.
+
+    The exceptions are the documents `stale`, whose writes the log no longer has.
+    """
 
     low: int
     high: int
     ts: int
     segment: Segment
+    stale: Array = np.empty(0, np.int64)
 
     @property
     def size_bytes(self) -> int:
         """The memory of the segment, and its part of the room for the log."""
-        return self.segment.size_bytes + len(self.segment.ids) * _WRITE_BYTES // _ROWS_PER_WRITE
+        log_bytes = len(self.segment.ids) * _WRITE_BYTES // _ROWS_PER_WRITE
+        return self.segment.size_bytes + self.stale.nbytes + log_bytes
+
+    @property
+    def patched_rows_max(self) -> int:
+        """The number of written documents beyond which it is quicker to build it again."""
+        return max(PATCHED_ROWS_MIN, len(self.segment.ids) // 4)
 
 
 class Table:
-    """The slots of one collection under one `version` of its schema, and a log of its writes.
+    """The slots of one collection, and a log of its writes.
 
-    The slots are sorted and do not overlap. The log has every write after the time `floor`.
+    `version` is the time of its last migration, or 0. The slots are sorted and do not overlap.
+    The log has every write after the time `floor`.
     """
 
     def __init__(self, head: bytes, version: int, tenant: Tenant, floor: int, now_s: float) -> None:
@@ -62,7 +74,7 @@ class Table:
         self.slots: list[Slot] = []
         self.size_bytes = 0  # including the room for its log
         self.slot_bytes = 0  # of the last slot that was built, as an estimate
-        self.credit_rows = 0  # See `reading.CachedCollection.find`.
+        self.credit = 0  # a weight; see `reading.Collection.earn`
         self.writes_max = WRITES_MIN
         self.times = array("q")
         self.ids = array("q")
@@ -78,11 +90,12 @@ class Table:
         return low, self.slots[place].low - 1 if place < len(self.slots) else LONG_MAX
 
     def written(self, slot: Slot, ts: int) -> Array:
-        """Return the IDs in `slot` that have been written between its time and `ts`."""
+        """Return the IDs in `slot` that must be read again for the time `ts`."""
         earlier, later = sorted((slot.ts, ts))
         assert earlier >= self.floor
         run = slice(bisect_right(self.times, earlier), bisect_right(self.times, later))
         ids = np.frombuffer(self.ids[run], np.int64)
+        ids = np.concatenate([slot.stale, ids])
         return ids[(ids >= slot.low) & (ids <= slot.high)] if len(ids) else ids
 
 
@@ -120,17 +133,25 @@ class ColumnCache:
                     table.times.append(transaction.ts)
                     table.ids.append(int.from_bytes(key[_ID]))
                     if len(table.ids) > table.writes_max:
-                        self._shorten_log(table)
+                        self._shorten_log(table, transaction.ts)
             for key, _ in transaction.loaded:  # These versions have earlier times.
                 if table := tables.get(key[: keys.HEAD_BYTES]):
                     self.drop(table)
 
-    def _shorten_log(self, table: Table) -> None:
-        """Forget the older half of the writes, and the segments that lack one of them."""
+    def _shorten_log(self, table: Table, ts: int) -> None:
+        """Move the older half of the writes into the slots. Those at `ts` may be incomplete."""
         count = len(table.ids) // 2 + 1
-        table.floor = table.times[count - 1]
+        floor = table.times[count - 1]
+        slots = []
+        for slot in table.slots:
+            if slot.ts >= floor:
+                slots.append(slot)
+            elif floor < ts:
+                stale = distinct_ids(table.written(slot, floor))
+                if len(stale) <= slot.patched_rows_max:
+                    slots.append(slot._replace(ts=floor, stale=stale))
+        table.floor, table.slots = floor, slots
         del table.times[:count], table.ids[:count]
-        table.slots = [slot for slot in table.slots if slot.ts >= table.floor]
         if table.slots:
             self._measure(table)
         else:
@@ -254,6 +275,12 @@ class ColumnCache:
             size_bytes = sum(slot.size_bytes for slot in table.slots) + WRITES_MIN * _WRITE_BYTES
             self.size_bytes += size_bytes - table.size_bytes
             table.size_bytes = size_bytes
+
+
+def distinct_ids(ids: Array) -> Array:
+    """Return each of `ids` once, in ascending order."""
+    ids = np.sort(ids)
+    return ids[np.diff(ids, prepend=-1) > 0]
 
 
 def _improves(table: Table, slot: Slot, known: Slot | None) -> bool:

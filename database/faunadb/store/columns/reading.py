@@ -17,9 +17,9 @@ from faunadb.model.arrays.scalars import Array, Scalars
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.value_codec import decode_value
 from faunadb.model.values import LONG_MAX, Value
-from faunadb.store.cache_ports import CachingView
+from faunadb.store.cache_ports import CachingView, Run
 from faunadb.store.columns import segments
-from faunadb.store.columns.cache import ColumnCache, Slot, Table
+from faunadb.store.columns.cache import ColumnCache, Slot, Table, distinct_ids
 from faunadb.store.columns.segments import NEVER, Rows
 from faunadb.store.field_decoder import SELECTED_FIELDS_MAX, FieldDecoder
 from faunadb.store.keyspace import keys, mvcc
@@ -37,9 +37,9 @@ from faunadb.store.writes.buffer import Buffer
 # A collection gets a table once one read has taken this much from the store.
 LARGE_ROWS = 1024
 LARGE_BYTES = 128 * 1024
-PATCHED_ROWS_MIN = 1024  # A segment that lacks more writes, and a quarter of its size, is rebuilt.
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
 _PATCH_BLOCK_BYTES = 16 * 1024
+_UNKEPT_BYTES_MAX = 2 * segments.BYTES_MAX  # of a segment for which the cache has no room
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
 _TRANSIENT_BYTES_MAX = 128 * 1024  # Only the growth of the process limits a read of this size.
 
@@ -80,9 +80,12 @@ class Collection:
         self._slot_ts = min(self._ts, source.last_ts)  # No later write is known to be absent.
         self._head = keys.collection_prefix(buffer.scope, coll.id)
         self._names: dict[str, None] = {}  # The fields that the query has used.
-        self._found: dict[int, Slot] = {}  # The slots that `find` has used, by their `low`.
+        self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
-        self._is_known = self.cache.find(self._head, view.schema.version) is not None
+        self._earned_for = 0
+        self._unkept_bytes = 0  # of the segments that it has built without room for them
+        self._version = max((one.before_us for one in coll.migrations), default=0)
+        self._is_known = self.cache.find(self._head, self._version) is not None
 
     # ------------------------------------------------------------ scans
 
@@ -147,54 +150,66 @@ class Collection:
 
     # ------------------------------------------------------------ lookups
 
-    def find(
-        self, ids: Sequence[int], name: str, count: int
-    ) -> tuple[list[Value], list[int]] | None:
-        """See `CachedCollection.find`.
+    def earn(self, total: int) -> None:
+        """See `CachedCollection.earn`.
 
         A gap is filled only when the lookups that have missed it have cost as much as its scan. A
         report on a small part of a large collection therefore takes at most twice as long.
         """
-        if (table := self._table()) is None or not self._is_known:
-            if count >= LARGE_ROWS:
-                self._create_table()
-            return None
-        self._names[name] = None
+        if total >= LARGE_ROWS:
+            self._create_table()
+        if (table := self._table()) is not None:
+            earned = SCANNED_PER_LOOKUP * (total - self._earned_for)
+            table.credit = min(table.credit + earned, 2 * segments.ROWS_MAX)
+            self._earned_for = total
+
+    def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
+        """See `CachedCollection.find`."""
         wanted = np.array(ids)
         order = wanted.argsort(kind="stable")
         wanted = wanted[order]
         values: list[Value] = []
         sizes = []
         while len(values) < len(ids):
-            slot = self._slot_with(table, int(wanted[len(values)]), name)
+            slot = self._slot_with(int(wanted[len(values)]), [name])
             if slot is None or isinstance(slot.segment.fields[name], Omitted):
-                table.credit_rows = min(
-                    table.credit_rows + SCANNED_PER_LOOKUP * len(ids), 2 * segments.ROWS_MAX
-                )
                 return None
-            some = wanted[len(values) : wanted.searchsorted(slot.high, "right")]
-            segment = slot.segment
-            places = segment.ids.searchsorted(some)
-            assert (segment.ids[places] == some).all(), "each live entry has a document"
-            values += self.values(segment.fields[name], places)
-            sizes.append(segment.sizes[places])
+            rows = _rows_of(slot, wanted[len(values) : wanted.searchsorted(slot.high, "right")])
+            values += self.values(slot.segment.fields[name], rows)
+            sizes.append(slot.segment.sizes[rows])
         self.count_served(len(ids))
         places = order.argsort()
         return list(map(values.__getitem__, places.tolist())), np.concatenate(sizes)[
             places
         ].tolist()
 
-    def _slot_with(self, table: Table, doc_id: int, name: str) -> Slot | None:
+    def first_run(self, ids: Sequence[int], names: Iterable[str]) -> Run | None:
+        """See `CachedCollection.first_run`."""
+        if (slot := self._slot_with(ids[0], names)) is None:
+            return None
+        wanted = np.array(ids)
+        (others,) = ((wanted < slot.low) | (wanted > slot.high)).nonzero()
+        rows = _rows_of(slot, wanted[: others[0] if len(others) else None])
+        self.count_served(len(rows))
+        block = CachedBlock(self, slot, 0, len(slot.segment.ids))
+        return Run(block, rows, int(slot.segment.sizes[rows].sum()))
+
+    def _slot_with(self, doc_id: int, names: Iterable[str]) -> Slot | None:
+        """Return the slot of a document with all used fields, unless it has yet to be earned."""
+        if not self._is_known or (table := self._table()) is None:
+            return None
+        self._names.update(dict.fromkeys(names))
         known = table.slot_of(doc_id)
         slot = known and self._found.get(known.low)
-        if slot and doc_id <= slot.high and name in slot.segment.fields:
+        if slot and doc_id <= slot.high and slot.segment.fields.keys() >= self._names.keys():
             return slot
-        if known is None or name not in known.segment.fields:
-            if table.credit_rows < (len(known.segment.ids) if known else segments.ROWS_MAX):
+        if known is None or not known.segment.fields.keys() >= self._names.keys():
+            if table.credit < (known.segment.weight if known else segments.ROWS_MAX):
                 return None
-            decoded = self.cache.decoded_total
+            if known is None and not self.cache.make_room(table, table.slot_bytes):
+                return None
             slot = self._slot(known.low if known else table.gap(doc_id)[0], ())
-            table.credit_rows -= self.cache.decoded_total - decoded
+            table.credit -= slot.segment.weight if slot else 0
         else:
             slot = self._slot(doc_id, ())
         if slot is None or doc_id > slot.high:
@@ -205,12 +220,12 @@ class Collection:
     # ------------------------------------------------------------ segments
 
     def _table(self) -> Table | None:
-        table = self.cache.find(self._head, self.view.schema.version)
+        table = self.cache.find(self._head, self._version)
         return table if table is not None and self._slot_ts >= table.floor else None
 
     def _create_table(self) -> None:
         tenant = tuple([database.id for database in self.view.ancestors])
-        self.cache.create(self._head, self.view.schema.version, tenant)
+        self.cache.create(self._head, self._version, tenant)
 
     def _slot(self, doc_id: int, names: Iterable[str]) -> Slot | None:
         """Return the slot with `doc_id` as it is at the time of the read, or None."""
@@ -229,10 +244,19 @@ class Collection:
         return slot and self.with_names(slot)
 
     def _filled(self, table: Table, low: int) -> Slot | None:
-        """Read a new segment from the ID `low`, which is in a gap."""
+        """Read a new segment from the ID `low`, which is in a gap.
+
+        Vectors are much quicker to estimate than to score, so without room a segment of them serves
+        only this read. A read that needs more of those than the table has belongs in a worker.
+        """
         _, high = table.gap(low)
-        if self._slot_ts < table.floor or not self.cache.make_room(table, table.slot_bytes):
+        if self._slot_ts < table.floor:
             return None
+        if not self.cache.make_room(table, table.slot_bytes):
+            self._unkept_bytes += table.slot_bytes
+            is_small = table.slot_bytes <= _UNKEPT_BYTES_MAX
+            if not (is_small and self._unkept_bytes <= table.size_bytes and self._searches(table)):
+                return None
         with self.meter.caching():
             rows = self._rows(
                 self._stored(low, high), list(self._names)[:SELECTED_FIELDS_MAX], is_limited=True
@@ -245,6 +269,11 @@ class Collection:
         self.cache.store(table, slot)
         return slot
 
+    def _searches(self, table: Table) -> bool:
+        """Return whether the read uses a field that has embeddings in the table's first segment."""
+        used = (slot.segment.fields.get(name) for slot in table.slots[:1] for name in self._names)
+        return any(isinstance(one, Omitted) and one.matrix is not None for one in used)
+
     def _patched(self, table: Table, slot: Slot) -> Slot | None:
         """Bring `slot` to the time of the read, or remove it if it should be built again."""
         segment = slot.segment
@@ -256,9 +285,8 @@ class Collection:
             assert segment.expiries is not None
             changed = np.concatenate([changed, segment.ids[segment.expiries <= self._ts]])
         if len(changed):
-            changed = np.sort(changed)
-            changed = changed[np.diff(changed, prepend=-1) > 0]
-            if len(changed) > max(PATCHED_ROWS_MIN, len(segment.ids) // 4):
+            changed = distinct_ids(changed)
+            if len(changed) > slot.patched_rows_max:
                 self.cache.remove(table, slot)
                 return None
             with self.meter.caching():
@@ -368,6 +396,12 @@ class Collection:
         counts = self.view.cached_reads
         counts[self.coll.name] = counts.get(self.coll.name, 0) + count
         self.meter.credit(count)
+
+
+def _rows_of(slot: Slot, ids: Array) -> Array:
+    rows = slot.segment.ids.searchsorted(ids)
+    assert (slot.segment.ids[rows] == ids).all(), "each live entry has a document"
+    return rows
 
 
 class CachedBlock:

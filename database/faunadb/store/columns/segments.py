@@ -12,6 +12,7 @@ from faunadb.model.arrays.scalars import Array, narrowed
 from faunadb.model.arrays.vectors import Reserve
 from faunadb.model.field_types import CheckTime
 from faunadb.model.values import LONG_MAX
+from faunadb.store.cache_ports import weight_of
 from faunadb.store.field_decoder import FieldDecoder, document_ids, uncompressed_sizes
 from faunadb.store.keyspace import mvcc
 from faunadb.store.keyspace.blocks import LiveBlock
@@ -38,6 +39,10 @@ class Segment(msgspec.Struct, frozen=True, eq=False, gc=False):
     valid_before: int
     stored_bytes: int
     size_bytes: int
+
+    @property
+    def weight(self) -> int:
+        return weight_of(len(self.ids), self.stored_bytes)
 
     def exceeds(self, factor: int) -> bool:
         """Return whether it has reached that multiple of the size of a full segment."""

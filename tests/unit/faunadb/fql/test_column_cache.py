@@ -10,6 +10,7 @@ import pytest
 
 from faunadb.fql.executor.arrays import kernels
 from faunadb.store.columns.cache import ColumnCache
+from faunadb.store.row_blocks import FIRST_BLOCK_ROWS
 from support.effort import by_effort, seeds
 from support.fql import batch_data
 from support.fql.batch_modes import assert_same_as_plain, counted_calls
@@ -33,6 +34,8 @@ FIELDS = {
     "m": (["0", "1", "1.0", "-0.0", "2.5", "-3", "0.1", "100"], [str(EXACT - 1), str(EXACT + 1)]),
     "n": (["null", "1", "2", "-4"], ["0.5", '"x"']),
     "b": (["true", "false"], ["null", "1"]),
+    "k": (["1", "1", "2"], ["1.0"]),
+    "tags": (["[1, 2]", "[2]", "[1, 3]"], ["null"]),
     "s": (['"a"', '"B"', '"ab"', '"\U0001f600"', '"\uffee"', '""'], ["null", "1", '"1"']),
     "t": ([f'Time("{text}")' for text in TIMES],
           ["null", 'Time("9999-01-01T00:00:00Z")', "TransactionTime()"]),
@@ -56,6 +59,7 @@ GRAMMAR = {
     "zone": ['"UTC"', '"Europe/Berlin"', '"America/St_Johns"', '"+05:37"'],
     "value": [
         "<number>", "d.s", "d.t", "d.b", "d.day", "d.r", "d.o", "d.big", "d.id", "null", "<bool>",
+        'd.t.startOf("hour", <zone>)', 'd.t.startOf("quarter", <zone>)',
         "d.t.toDate(<zone>)", 'd.t.startOf("week", <zone>)', "d.t.toDate()", "[<value>, <value>]",
         "({a: <value>, b: 1})", "({a: <value>}).a", '"#{d.s}-#{<number>}"', "d.s?.toUpperCase()",
         "(if (<bool>) <value> else <value>)", "(<value> ?? <value>)", "U(2)", "U(99)", "d.gone",
@@ -70,7 +74,8 @@ GRAMMAR = {
         'd.big.startsWith("x")',
     ],
     "set": ["T.all()", "T.where(d => <bool>)", "T.where(d => <bool>)",
-            "T.all({from: 9, to: 47})", "T.byB(true)"],
+            "T.all({from: 9, to: 47})", "T.byB(true)", "T.where(.b == true)", "T.byK(1)",
+            "T.where(d => d.k == 1 && <bool>)", "T.byK(1).reverse()", "T.byTag(1)"],
     "aggregate": [
         "Set.sum(d => <number>)", "Set.average(d => <number>)", "Set.min(d => <value>)",
         "Set.max(d => <value>)", "Set.count(d => <value>)", "Set.countDistinct(d => <value>)",
@@ -91,11 +96,16 @@ GRAMMAR = {
 }  # fmt: skip
 SCHEMA = """
 Collection.create({name: "U"})
-Collection.create({name: "T", history_days: 1, indexes: {byB: {terms: [{field: "b"}]}},
+Collection.create({name: "T", history_days: 1, indexes: {byB: {terms: [{field: "b"}]},
+    byK: {terms: [{field: "k"}], values: [{field: "i", order: "desc"}]},
+    byTag: {terms: [{field: "k"}], values: [{field: "tags", mva: true}]}},
   computed_fields: {total: {body: "d => d.i * 2"}}})
 Role.create({name: "some", privileges: [
   {resource: "T", actions: {read: "d => d.i > 0 || d.s.length == 2", history_read: true}},
   {resource: "U", actions: {read: "u => u.n != 2"}}]})
+Role.create({name: "tenant", privileges: [
+  {resource: "T", actions: {read: "d => d.k == 1 && d.i != 7", history_read: true}},
+  {resource: "U", actions: {read: true}}]})
 """
 MIGRATION = """T.definition.update({fields: {renamed: {signature: "Any"},
   rest: {signature: "{*: Any}?"}}, wildcard: "Any", migrations: [{add: {field: ".renamed"}},
@@ -162,7 +172,7 @@ def compare_reports(seed, mode, count):
             for _ in range(rng.choice([0, 0, 1, 4])):
                 database.write()
                 times.append(batch_data.time_of(store))
-            who = rng.choice(["server", "server", "@role/some"])
+            who = rng.choice(["server", "server", "@role/some", "@role/tenant"])
             statuses[assert_same_as_plain(store, text, who)[0].http_status] += 1
     assert statuses[200] > count // 2
     return store.world.columns
@@ -271,6 +281,23 @@ def test_report_on_a_part_of_an_index_takes_its_fields_from_the_cache(sales):
     assert response["stats"]["plans"][-1]["documents"] > 1000
 
 
+@pytest.mark.parametrize(
+    ("source", "who"),
+    [("T.byShop(1)", "server"), ("T.where(.shop == 1)", "server"), ("T.all()", "@role/shop")],
+)
+def test_report_through_an_index_uses_the_kernels(sales, source, who):
+    sales.data("""Role.create({name: "shop",
+        privileges: [{resource: "T", actions: {read: "d => d.shop == 1"}}]}).name""")
+    text = f"{source}.groupBy(.city, {{sum: Set.sum(d => d.units * d.price)}}).toArray()"
+    served = sales.world.columns.served_total
+
+    sales.query(text, who, hints=False)
+
+    # An ordinary batch would count each document once for each of its three fields.
+    assert 1500 - FIRST_BLOCK_ROWS == sales.world.columns.served_total - served
+    assert_same_as_plain(sales, text, who)
+
+
 def test_small_read_leaves_the_cache_alone(sales):
     served = sales.world.columns.served_total
 
@@ -317,11 +344,21 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
 
     store = EngineStore()
     store.data(SCHEMA + "null")
-    creates = [f"T.create({{id: {n}, i: {n % 3}, s: 'a', v: {vector()}}})" for n in range(40)]
+    creates = [
+        f"T.create({{id: {n}, i: {n % 3}, k: {n % 4 // 2}, s: 'a', v: {vector()}}})"
+        for n in range(40)
+    ]
     store.data("\n".join([*creates, "null"]))
     for _ in range(by_effort(12, 60)):
         score = rng.choice(["Math.similarity(d.v, q)", "Math.similarity(q, d.v)"])
-        source = rng.choice(["T.all()", "T.where(.v != null)", "T.where(.i == 1 && .v != null)"])
+        score = rng.choice([
+            "{0}", "{0}", "(1 - {0})", "({0} * d.i + 0.5 * d.k)", "(1e15 + {0})", "({0} * {0})",
+            "(1e-320 * {0})", "({0} - 1e300 * 1e300 * d.i)", "({0} + d.s)",
+        ]).format(score)  # fmt: skip
+        source = rng.choice([
+            "T.all()", "T.where(.v != null)", "T.where(.i == 1 && .v != null)",
+            "T.byK(1).where(.v != null)", "T.where(.k == 1 && .v != null)",
+        ])  # fmt: skip
         text = rng.choice([
             f"{source}.order(desc(d => {score})).take(4).map(.id).toArray()",
             f"{source}.order(.i, d => {score}).take(4).map(.id).toArray()",
@@ -333,7 +370,9 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
             value = rng.choice([vector()] * 8 + ["null"])
             store.data(f"T({rng.randrange(40)})!.update({{v: {value}}}).id")
             assert_same_as_plain(
-                store, f"let q = {vector()}\n{text}", rng.choice(["server", "@role/some"])
+                store,
+                f"let q = {vector()}\n{text}",
+                rng.choice(["server", "@role/some", "@role/tenant"]),
             )
 
 

@@ -1,6 +1,6 @@
 """The batches of a scan that reads the column cache."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -32,17 +32,29 @@ def scanned(
     charge(rt, len(places))
     index = slice(block.start + places.start, block.start + places.stop)
     rows = Rows(scan, block, index, at, author)
-    return _Batch(rows, rows)
+    return _Batch(rows, rows, int)
+
+
+def gathered(
+    rt: Runtime, scan: Scan, block: CachedBlock, index: Array, at: int | None, author: Context
+) -> WideBatch:
+    """Return the documents in the rows `index` of a block's arrays."""
+    charge(rt, len(index))
+    rows = Rows(scan, block, index, at, author)
+    return _Batch(rows, rows, int)
 
 
 class _Batch(WideBatch):
-    """The elements `column`, each of which has the position of its document in `rows`."""
+    """The elements `column`, each at the `position` of the ID of its document in `rows`."""
 
-    __slots__ = ("_column", "_results", "_rows")
+    __slots__ = ("_column", "_position", "_results", "_rows")
 
-    def __init__(self, column: Wide, rows: Rows, results: Sequence[Wide] = ()) -> None:
+    def __init__(
+        self, column: Wide, rows: Rows, position: Callable[[int], Any], results: Sequence[Wide] = ()
+    ) -> None:
         self._column = column
         self._rows = rows
+        self._position = position
         self._results = results
         self.size = column.size
 
@@ -50,12 +62,21 @@ class _Batch(WideBatch):
         if len(places) == self.size:
             return self
         rows = self._rows.select(places)
-        return _Batch(rows if self._column is self._rows else self._column.select(places), rows)
+        column = rows if self._column is self._rows else self._column.select(places)
+        return _Batch(column, rows, self._position)
+
+    def positioned(self, position: Callable[[int], Any]) -> WideBatch:
+        return _Batch(self._column, self._rows, position)
+
+    def passing(self, test: Callable[[Any], list[Any]]) -> Any:
+        decided = by_slices(self.size, lambda places: Column(test(self._rows.take(places))))
+        return truth(decided).nonzero()[0]
 
     def narrow(self, places: Any) -> Batch:
         own = places if type(places) is list else places.tolist()
         ids = self._rows.block.id_array()[self._rows.rows_at(own)].tolist()
-        return Batch(self._column.take(own), ids.__getitem__)
+        position = self._position
+        return Batch(self._column.take(own), lambda place: position(ids[place]))
 
     def accepted(self, rt: Runtime, call: Call, at: int | None, *, outcome: bool) -> Any:
         mask = truth(self._call(rt, call, at), allows_null=True)
@@ -67,21 +88,18 @@ class _Batch(WideBatch):
         if grant is not None and not any(is_costly(rt, code) for code in grant.predicates):
             with suppress(QueryError, NeedsRows):  # A predicate that fails denies only its row.
                 return rt.run_as(scan.reader, _granted, rt, grant.predicates, rows, memo)
-        decided = by_slices(
-            self.size, lambda places: Column(readable(rt, rows.take(places), scan, memo))
-        )
-        return truth(decided).nonzero()[0]
+        return self.passing(lambda documents: readable(rt, documents, scan, memo))
 
     def mapped(self, rt: Runtime, call: Call, at: int | None) -> WideBatch:
         function, _ = call
         # A closure that outlives the batch explains a null with the last row that had one.
         is_plain = type(function) is Lambda and not function.code.columns.functions
         column = self._call(rt, call, at) if is_plain else self._call_by_slices(rt, call, at)
-        return _Batch(column, self._rows)
+        return _Batch(column, self._rows, self._position)
 
     def evaluated(self, rt: Runtime, calls: Sequence[Call], at: int | None) -> WideBatch:
         results = [self._column if call[0] is None else self._call(rt, call, at) for call in calls]
-        return _Batch(self._column, self._rows, results)
+        return _Batch(self._column, self._rows, self._position, results)
 
     def parts(self, places: Any = None) -> Iterator[Evaluated]:
         for some in slices(np.arange(self.size) if places is None else places):

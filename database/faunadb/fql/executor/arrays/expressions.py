@@ -27,7 +27,7 @@ from faunadb.fql.executor.arrays.columns import (
     varying,
 )
 from faunadb.fql.executor.arrays.documents import Ids, Rows
-from faunadb.fql.executor.arrays.similarity import Estimated, estimated
+from faunadb.fql.executor.arrays.similarity import Estimated, combined, estimated
 from faunadb.fql.executor.batches.calls import Memo, invoke
 from faunadb.fql.executor.batches.documents import documents_of
 from faunadb.fql.executor.column_functions import nulls, operate
@@ -200,6 +200,8 @@ def _binary(rt: Runtime, frame: _Frame, node: nodes.Binary) -> Operand:
     if name in kernels.COMPARISONS:
         mask = _compared(name, left, right, plain)
         return plain(left, right) if mask is None else booleans(mask)
+    if (estimate := combined(rt, name, left, right)) is not None:
+        return estimate
     if name in kernels.ARITHMETIC and (first := kernels.operand(left)):
         second = kernels.operand(right)
         if found := second and kernels.calculated(name, first, second):

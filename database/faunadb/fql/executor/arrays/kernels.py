@@ -38,7 +38,7 @@ _TIME_PARTS = {
     "hour": (3600, 24), "minute": (60, 60), "second": (1, 60),
 }  # fmt: skip
 Offsets = tuple[int, int, int]  # In one day: the first offset, a second, and the offset from then.
-_ZONE_ARGUMENT = {"toDate": 0, "startOf": 1}  # These methods depend only on the local day.
+_ZONE_ARGUMENT = {"toDate": 0, "startOf": 1}  # These methods depend only on the local day or hour.
 
 
 def operand(column: Operand) -> Scalars | None:
@@ -166,13 +166,14 @@ def for_method(
     zone, *_ = fixed[_ZONE_ARGUMENT[name] :] or ["UTC"]
     if type(zone) is not str or (nanos := _times(column)) is None:
         return column
-    seconds = nanos // _SECOND_NS
+    local_s = seconds = nanos // _SECOND_NS
     if zone != "UTC":
         if (offsets := _offsets_s(rt, zone, seconds, known)) is None:
             return column
-        seconds += offsets
+        local_s = seconds + offsets
     assert isinstance(column, Wide)
-    return _Alike(column, seconds // _DAY_S)
+    is_hourly = name == "startOf" and fixed[:1] == ["hour"]
+    return _Alike(column, seconds - local_s % 3600 if is_hourly else local_s // _DAY_S)
 
 
 def _times(column: Operand) -> Array | None:

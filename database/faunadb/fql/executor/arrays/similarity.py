@@ -1,48 +1,54 @@
-"""`Math.similarity` of a stored field and one vector: estimated for all rows, exact for a few."""
+"""`Math.similarity` of a stored field, and arithmetic on it: estimated, and exact for few rows."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
 
-from faunadb.fql.executor.arrays.columns import Operand, Wide, slices
+from faunadb.fql.executor.arrays.columns import Operand, Wide, selected, slices
 from faunadb.fql.executor.arrays.documents import Unread
-from faunadb.fql.executor.arrays.kernels import COMPARISONS
+from faunadb.fql.executor.arrays.kernels import ARITHMETIC, COMPARISONS, is_number, operand
+from faunadb.fql.executor.column_functions import operate
 from faunadb.fql.runtime.arithmetic import NUMBERS
 from faunadb.fql.runtime.columns import Column, Places, Repeated
 from faunadb.fql.runtime.state import Runtime
-from faunadb.model.arrays.scalars import Array, Mask
+from faunadb.model.arrays.scalars import EXACT_MAX, Array, Mask
 from faunadb.model.arrays.vectors import error_max, unit_rows
 
 SCORED_ROWS = 8  # The vectors that are decoded at a time.
 _ELEMENTS_PER_STEP = 2048
+_ROUNDING = 2.0**-48  # Many times the relative error of an operation on Doubles.
+_TINY = 1e-100  # A margin is never so small that it underflows.
 _GATHERED_SHARE_MAX = 0.3  # For more of the rows, multiplying all is faster than copying those.
 
 
 class Estimated(Wide):
-    """The result of `score` for each of `vectors`, which is within `margin` of its estimate."""
+    """Doubles within `margin` of their `estimates`. `exact` computes them from the `operands`."""
 
-    __slots__ = ("_score", "_vectors", "estimates", "margin")
+    __slots__ = ("_exact", "_operands", "estimates", "margin")
 
     def __init__(
-        self, vectors: Unread, score: Callable[[Any], float], estimates: Array, margin: float
+        self,
+        operands: Sequence[Operand],
+        exact: Callable[..., list[float]],
+        estimates: Array,
+        margin: float,
     ) -> None:
-        self._vectors = vectors
-        self._score = score
+        self._operands = operands
+        self._exact = exact
         self.estimates = estimates
         self.margin = margin
-        self.size = vectors.size
+        self.size = len(estimates)
 
     def select(self, index: Array) -> Wide:
-        vectors = self._vectors.select(index)
-        return Estimated(vectors, self._score, self.estimates[index], self.margin)
+        operands = [selected(one, index) for one in self._operands]
+        return Estimated(operands, self._exact, self.estimates[index], self.margin)
 
     def take(self, places: Places) -> Column:
         scores: list[float] = []
         for start in range(0, len(places), SCORED_ROWS):
-            scores += map(
-                self._score, self._vectors.take(places[start : start + SCORED_ROWS]).values()
-            )
+            some = places[start : start + SCORED_ROWS]
+            scores += self._exact(*[one.take(some) for one in self._operands])
         return Column(scores, {float})
 
     def nulls(self) -> Mask | None:
@@ -90,4 +96,40 @@ def _estimated(
             estimates = (matrix @ unit[0])[index]
         else:
             estimates = matrix[index] @ unit[0]
-    return Estimated(vectors, score, estimates.astype(np.float64), error_max(dimensions))
+
+    def exact(some: Column) -> list[float]:
+        return list(map(score, some.values()))
+
+    return Estimated([vectors], exact, estimates.astype(np.float64), error_max(dimensions))
+
+
+def combined(rt: Runtime, name: str, left: Operand, right: Operand) -> Estimated | None:
+    """Return the sum, difference or product of an estimate and moderate numbers, or None."""
+    if name not in ("+", "-", "*") or Estimated not in (type(left), type(right)):
+        return None
+    if (first := _bounded(left)) is None or (second := _bounded(right)) is None:
+        return None
+    (a, a_margin, a_max), (b, b_margin, b_max) = first, second
+    if name == "*":
+        margin, largest = a_max * b_margin + b_max * a_margin, a_max * b_max
+    else:
+        margin, largest = a_margin + b_margin, a_max + b_max
+    with np.errstate(under="ignore"):
+        estimates = ARITHMETIC[name](a, b, dtype=np.float64)
+
+    def exact(one: Column, other: Column) -> list[float]:
+        return operate(rt, name, one, other).values()
+
+    return Estimated([left, right], exact, estimates, margin + _ROUNDING * (largest + margin))
+
+
+def _bounded(column: Operand) -> tuple[Array, float, float] | None:
+    """Return numbers, their margin, and a bound for their magnitude and that of the exact ones."""
+    if type(column) is Estimated:
+        numbers, margin = column.estimates, column.margin
+    elif (scalars := operand(column)) is not None and is_number(scalars):
+        numbers, margin = scalars.data.astype(np.float64), 0.0
+    else:
+        return None
+    largest = float(np.abs(numbers).max()) + margin
+    return (numbers, margin, max(largest, _TINY)) if largest < EXACT_MAX else None

@@ -8,13 +8,14 @@ is a filter in a query that cannot write (`filters.py`).
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
 from itertools import islice, repeat
 from typing import Any, cast
 
 from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.calls import Memo, mapped
 from faunadb.fql.executor.batches.documents import Scanned
-from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, IndexScan, Scan
+from faunadb.fql.executor.scans import COUNTED_ENTRY_STEPS, CollectionScan, IndexScan, Scan
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.columns import Column, Repeated, varying
 from faunadb.fql.runtime.reading import Batch, Call, Demand, Evaluated, Operator, Wanted, WideBatch
@@ -22,7 +23,7 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import SetValue
 from faunadb.fql.runtime.view import CachedBlock, DocumentRows, RowBlock
 from faunadb.model.schema import IndexDefinition
-lazy from faunadb.fql.executor.arrays.batch import scanned
+lazy from faunadb.fql.executor.arrays.batch import gathered, scanned
 
 ALL = sys.maxsize  # The number of elements that a consumer of the whole set wants.
 _UNCOUNTED = repeat(None)
@@ -192,6 +193,70 @@ class CachedScan(BlockScan):
         return scanned(rt, self._scan, block, places, self._at, self._author)
 
 
+class LookupScan(BlockScan):
+    """A scan of documents that an index finds. It is read wide where the column cache has them.
+
+    Its first batch is ordinary, and shows whether the query needs the documents at all.
+    """
+
+    __slots__ = ("_wide_scan", "may_be_wide")
+
+    def __init__(
+        self, rt: Runtime, scan: Scan, blocks: Blocks, at: int | None, demand: Demand
+    ) -> None:
+        super().__init__(rt, scan, blocks, at, demand)
+        self._wide_scan: Scan | None = None  # It takes no field from an entry.
+        self.may_be_wide = rt.view.has_cache
+
+    def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
+        scan = self._scan
+        if not self.may_be_wide or all(map(scan.covers, scan.column_names)):
+            return None
+        if (block := self._unread(wanted)) is None:
+            return None
+        if self._wide_scan is None:
+            if not scan.is_current(rt) or (isinstance(scan, IndexScan) and scan.has_repeats):
+                return None
+            rows = rt.view.rows(scan.coll, at=scan.at)
+            self._wide_scan = CollectionScan(rt, scan.reader, scan.coll, scan.at, rows)
+        start = block.read_count
+        end = min(len(block), start + wanted)
+        if (run := scan.documents(rt).read_run(block, end, scan.column_names)) is None:
+            return None
+        cached, index, size_bytes = run
+        rt.bytes_charged += size_bytes  # They take no work and no memory.
+        rt.reads += len(index)
+        rt.charge(len(index) * COUNTED_ENTRY_STEPS)
+        entries = Scanned(scan, block, range(start, block.read_count), self._at, self._author)
+        batch = gathered(rt, self._wide_scan, cached, index, self._at, self._author)
+        return batch.positioned(_position_by_id(entries)) if type(scan) is IndexScan else batch
+
+
+def _position_by_id(entries: Scanned) -> Callable[[int], Any]:
+    places = cache(lambda: {doc_id: place for place, doc_id in enumerate(entries.ids())})
+    return lambda doc_id: entries.position(places()[doc_id])
+
+
+class AtIds(Operator):
+    """The documents of a lookup that is in ID order, with their IDs as positions."""
+
+    __slots__ = ("_source", "may_be_wide")
+
+    def __init__(self, source: Operator) -> None:
+        self._source = source
+        self.may_be_wide = source.may_be_wide
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if (batch := self._source.next(rt, wanted)) is None:
+            return None
+        position = batch.position
+        return Batch(batch.column, lambda place: position(place)[1])
+
+    def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
+        batch = self._source.next_wide(rt, wanted)
+        return batch and batch.positioned(int)
+
+
 class Map(Operator):
     """The results of the `function` of a set with the time `at`."""
 
@@ -284,7 +349,7 @@ class Fallback(Operator):
     `rest` gets the number of elements so far, and the position of the last one or None.
     """
 
-    __slots__ = ("_count", "_last", "_rest", "_source")
+    __slots__ = ("_count", "_last", "_rest", "_source", "may_be_wide")
 
     def __init__(
         self, source: Operator, rest: Callable[[int, Any], Iterator[tuple[Any, Any]]]
@@ -292,20 +357,35 @@ class Fallback(Operator):
         self._source = source
         self._rest = rest
         self._count = 0
-        self._last: Batch | None = None
+        self._last: Batch | WideBatch | None = None
+        self.may_be_wide = source.may_be_wide
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
         try:
-            batch = self._source.next(rt, wanted)
+            return self._returned(self._source.next(rt, wanted))
         except Unusual:
-            last = self._last
-            position = None if last is None else last.position(last.column.size - 1)
-            self._source = Rows(self._rest(self._count, position))
-            batch = self._source.next(rt, wanted)
-        if batch is not None and batch.column.size:
-            self._count += batch.column.size
+            self._give_up()
+            return self._returned(self._source.next(rt, wanted))
+
+    def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
+        try:
+            return self._returned(self._source.next_wide(rt, wanted))
+        except Unusual:
+            self._give_up()
+            return None
+
+    def _returned[T: Batch | WideBatch](self, batch: T | None) -> T | None:
+        if batch is not None and batch.size:
+            self._count += batch.size
             self._last = batch
         return batch
+
+    def _give_up(self) -> None:
+        last = self._last
+        if isinstance(last, WideBatch):
+            last = last.narrow([last.size - 1])
+        position = None if last is None else last.position(last.size - 1)
+        self._source = Rows(self._rest(self._count, position))
 
 
 class Observed(Operator):

@@ -95,7 +95,7 @@ NEAR_CHANGES = [
     for day in CHANGES
     for minutes in (-570, -510, 59, 60, 150, 165, 270, 330, 600)
 ]
-PERIODS = ["day", "week", "month", "year"]
+PERIODS = ["hour", "day", "week", "month", "quarter", "year"]
 DATE_PATTERNS = ["", "%Y-%m-%d", "%-Y %-m %-d %-j", "%y %j %u", "%B %b %A %a", "%G-W%V", "😀%%d"]
 TIME_PATTERNS = [*DATE_PATTERNS, "%H:%M:%S.%L %f", "%I %-I %-H %p %z"]
 
@@ -199,12 +199,17 @@ def start_of_day(day, zone="UTC"):
 
 
 def start_of(a, b, c="UTC"):
+    if b == "hour":
+        clock = local(Time(a.nanos % DAY_NANOS) if c == "UTC" else a, c)
+        return Time((a.nanos // SECOND - 60 * clock.minute - clock.second) * SECOND)
     day = a.date if c == "UTC" else to_date(a, c)
     fields = day.twin.timetuple()
     elapsed = {
         "day": 1,
         "week": fields.tm_wday + 1,
         "month": fields.tm_mday,
+        "quarter": (day.twin - day.twin.replace(month=(fields.tm_mon - 1) // 3 * 3 + 1, day=1)).days
+        + 1,
         "year": fields.tm_yday,
     }
     require(b in elapsed, "invalid_argument")
@@ -269,7 +274,7 @@ LAWS = [
     Law("a.difference(b)", lambda a, b: Long(a.days - b.days), DATES, DATES),
     Law("a.toDate()", lambda a: a.date, TIMES),
     Law("a.toDate(b)", to_date, NEAR_CHANGES, ZONES),
-    Law("a.startOf(b)", start_of, TIMES, [*PERIODS, "hour"]),
+    Law("a.startOf(b)", start_of, TIMES, [*PERIODS, "minute"]),
     Law("a.startOf(b, c)", start_of, NEAR_CHANGES, PERIODS, ZONES),
     Law("a.toTime()", start_of_day, DATES),
     Law("a.toTime(b)", start_of_day, CHANGES, ZONES),

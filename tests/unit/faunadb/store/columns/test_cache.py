@@ -243,29 +243,43 @@ def test_idle_table_stays_while_there_is_room_until_it_expires(full):
 # ---------------------------------------------------------------- the log of writes
 
 
-def test_writes_without_reports_end_the_table(full):
+def test_writes_without_reports_cost_only_their_own_documents(full):
     (table,) = full.cache.tables.values()
-
-    for _ in range(table.writes_max + 1):
-        full.data("first", "T(5)!.update({a: T(5)!.a + 1}).a")
+    full.store.cache_bytes_max *= 2
+    count = table.writes_max + 1
+    for _ in range(count):
+        full.data("first", "[3, 100].forEach(n => T(n)!.update({a: T(n)!.a + 1}))")
         assert len(table.ids) <= table.writes_max
+    decoded = full.cache.decoded_total
+
+    assert sum(range(DOCUMENTS)) + 2 * count == full.data("first", "T.all().sum(.a)")
+    assert 2 == full.cache.decoded_total - decoded
+
+
+def test_writes_to_most_documents_without_reports_end_the_table(full, monkeypatch):
+    monkeypatch.setattr(cache, "PATCHED_ROWS_MIN", 1)
+
+    for first in 2 * [*range(0, DOCUMENTS, SEGMENT_ROWS)]:
+        full.data("first", f"T.all({{from: {first}}}).take(8).forEach(.update({{a: 1}}))")
 
     assert ({}, 0) == (full.cache.tables, full.cache.size_bytes)
 
 
-@pytest.mark.slow
-def test_overflowing_log_drops_only_the_segments_that_no_report_has_updated(full):
-    recent = f"T.all({{to: {2 * SEGMENT_ROWS - 1}}}).sum(.a)"
-    total = sum(range(DOCUMENTS))
-    for _ in range(DOCUMENTS):
-        full.data("first", "[3, 100].forEach(n => T(n)!.update({a: T(n)!.a + 1}))")
-        full.data("first", recent)
+def test_only_a_migration_of_its_collection_drops_a_table(full):
     decoded = full.cache.decoded_total
+    full.data("first", 'Function.create({name: "f", body: "x => x"}).name')
+    full.data("first", 'Role.create({name: "r"}).name')
+    full.data("first", 'T.definition.update({indexes: {byC: {terms: [{field: "c"}]}}}).name')
 
-    assert sum(range(2 * SEGMENT_ROWS)) + DOCUMENTS == full.data("first", recent)
+    assert sum(range(DOCUMENTS)) == full.data("first", "T.all().sum(.a)")
     assert decoded == full.cache.decoded_total
-    assert total + 2 * DOCUMENTS == full.data("first", "T.all().sum(.a)")
-    assert 3 * SEGMENT_ROWS >= DOCUMENTS - (full.cache.decoded_total - decoded) >= 2 * SEGMENT_ROWS
+
+    drop = """T.definition.update({fields: {rest: {signature: "{*: Any}?"}}, indexes: null,
+        migrations: [{add: {field: ".rest"}}, {move_conflicts: {into: ".rest"}},
+        {move_wildcard: {into: ".rest"}}]}).name"""
+    full.data("first", drop)
+
+    assert 0 == full.data("first", "T.where(d => d['a'] != null).count()")
 
 
 def test_transaction_that_overflows_the_log_is_not_missed(full):
