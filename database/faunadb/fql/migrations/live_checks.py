@@ -36,11 +36,24 @@ def check_live_schema(
         else:
             found = _check_new_field(name, lineage.initial_field((name,)), lineage.wildcard)
         is_narrowed = name in lineage.submitted.members and name not in lineage.named
+        if is_narrowed and live.has_wildcard and name not in live.members:
+            hints = (_conflicts_hint(name, lineage.submitted),)
+            found = iter([replace(one, suggestions=hints) for one in found])
         problems += [replace(one, narrows=name) if is_narrowed else one for one in found]
     problems += _check_wildcard(lineage, live, explicit_wildcard)
     specific = [problem for problem in problems if problem is not _INCOMPATIBLE]
     is_explained = any(problem.narrows is None for problem in specific)
     return specific if is_explained else list(dict.fromkeys(problems))
+
+
+def _conflicts_hint(name: str, submitted: Declaration) -> Suggestion:
+    """Return the steps that define a field whose name existing documents may have."""
+    path, field = format_path((name,)), submitted.members[name]
+    steps = ["add .conflicts", f"add {path}", "move_conflicts .conflicts"]
+    steps += [] if submitted.has_wildcard else ["move_wildcard .conflicts"]
+    steps += [] if field.is_nullable or field.default else [f"backfill {path} = <expr>"]
+    text = "Or define `conflicts: { *: Any }?`, and move the values that do not fit there"
+    return Suggestion(text, steps=tuple(steps))
 
 
 def _only_new_name(lineage: Lineage, live: Declaration) -> str | None:

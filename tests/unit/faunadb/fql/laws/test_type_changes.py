@@ -275,3 +275,17 @@ def test_confirmation_names_the_field_that_loses_values(fields, steps, expected)
     )
 
     assert [expected] == found["confirm"]
+
+
+def test_hint_for_the_first_field_of_a_collection_keeps_a_value_that_does_not_fit():
+    store = EngineStore()
+    push_and_commit(store, "collection C {}")
+    store.data("C.create({ id: 1, n: 2.5, other: 1 }).id")
+
+    hint = refusal_of(store, "collection C { n: Int }").partition("hint: Or define")[2]
+    steps = re.findall(r"(?:add|move_\w+|backfill) \.\w+(?: = <expr>)?", hint.partition("hint")[0])
+    migrations = "\n".join(steps).replace("<expr>", "0")
+    fields = "n: Int\nconflicts: { *: Any }?"
+    push_and_commit(store, f"collection C {{\n{fields}\nmigrations {{\n{migrations}\n}} }}")
+
+    assert [["1", {"n": 0, "conflicts": {"n": 2.5, "other": 1}}]] == store.data(ALL)
