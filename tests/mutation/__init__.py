@@ -36,6 +36,7 @@ from mutation.standby import MUTATIONS as STANDBY
 from mutation.state import MUTATIONS as STATE
 from mutation.stores import MUTATIONS as STORES
 from mutation.transactions import MUTATIONS as TRANSACTIONS
+from mutation.undo import MUTATIONS as UNDO
 from mutation.values import MUTATIONS as VALUES
 
 MUTATIONS: tuple[Mutation, ...] = (
@@ -64,6 +65,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *LIVE,
     *RESOURCES,
     *BACKUPS,
+    *UNDO,
     *STORES,
     *STANDBY,
     *FENCING,

@@ -124,7 +124,8 @@ def parse_database(text: str) -> tuple[str, ...]:
     return names
 
 
-def _database(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ...]:
+def database_path(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ...]:
+    """Convert the value of an option with `parse_database`."""
     try:
         return parse_database(text)
     except ValueError as error:
@@ -148,7 +149,7 @@ database_option = click.option(
     "--database",
     default="",
     metavar="PATH",
-    callback=_database,
+    callback=database_path,
     help="Child database to use, such as shop or shop/eu. Requires an admin secret. Default: the "
     "database of the secret.",
 )

@@ -99,7 +99,7 @@ def apply_steps(
             case Drop(path=path):
                 data = _without(data, path)
             case Move(source=source, target=target):
-                value = _get(data, source)
+                value = value_at(data, source)
                 if value is not None:
                     data = _put(_without(data, source), target, value)
             case Split():
@@ -119,9 +119,9 @@ def _add(
     data: Fields, step: Add, conflicts: Fields, check_time: CheckTime
 ) -> tuple[Fields, Fields]:
     for depth in range(1, len(step.path)):
-        if _get(data, step.path[:depth]) is None:
+        if value_at(data, step.path[:depth]) is None:
             data = _with(data, step.path[:depth], {})
-    before = _get(data, step.path)
+    before = value_at(data, step.path)
     if before is not None:
         if admits(step.field_type, before, check_time):
             return data, conflicts
@@ -131,7 +131,7 @@ def _add(
 
 
 def _split(data: Fields, step: Split, check_time: CheckTime) -> Fields:
-    value = _get(data, step.path)
+    value = value_at(data, step.path)
     spilled = step.spilled
     if value is None or not admits(step.field_type, value, check_time):
         spilled = step.spilled if value is None else value
@@ -145,7 +145,7 @@ def _merge_into(data: Fields, into: FieldPath, extra: Fields, check_time: CheckT
     """Add fields to the object at `into`, prefixing `_` to any name that is already taken."""
     if not extra:
         return data
-    found = _get(data, into)
+    found = value_at(data, into)
     target = dict(found) if isinstance(found, dict) else {}
     names: dict[str, str] = {}
     taken = set(target)
@@ -165,15 +165,16 @@ def _unused_name(name: str, taken: Container[str]) -> str:
 
 def _put(data: Fields, path: FieldPath, value: Value) -> Fields:
     """Set `path` to `value`, renaming an existing field there by prefixing `_`."""
-    before = _get(data, path)
+    before = value_at(data, path)
     if before is not None:
-        parent = _get(data, path[:-1])
+        parent = value_at(data, path[:-1])
         assert isinstance(parent, dict)
         data = _with(data, (*path[:-1], _unused_name(path[-1], parent)), before)
     return _with(data, path, value)
 
 
-def _get(data: Value, path: FieldPath) -> Value:
+def value_at(data: Value, path: FieldPath) -> Value:
+    """Return the value at `path`, or None if there is none."""
     for name in path:
         if not isinstance(data, dict):
             return None

@@ -55,6 +55,12 @@ def delete(connection: Connection, **options: Any) -> None:
     bulk_command.run(connection, options)
 
 
+@bulk.command(help=bulk_command.UNDO_HELP.format(place=" in cluster NAME"))
+@_forwarded(bulk_command.undo_options)
+def undo(connection: Connection, **options: Any) -> None:
+    bulk_command.undo_migration(connection, options)
+
+
 @click.command()
 @_forwarded(export_options)
 def export(connection: Connection, **options: Any) -> None:

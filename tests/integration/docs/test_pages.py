@@ -198,6 +198,18 @@ def test_guide_to_restoring_one_database(tmp_path: Path) -> None:
     assert '"state": "published"' in output
 
 
+def test_guide_to_undoing_a_migration(tmp_path: Path) -> None:
+    """The dropped values return, and a later update, deletion and creation are kept."""
+    section = page_section("how-to/restore.md", "Undo a migration by hand")
+    check = "echo $(shop shell 'Product.all().flatMap(p => [p.name, p.note].toSet()).toArray()')"
+    output = run_practice(tmp_path, section, then=check)
+
+    [shown] = re.findall(r"```text\n(.*?)```", section, re.DOTALL)
+    assert shown in output
+    assert shown.replace("Filled", "Would fill") in output
+    assert '[ "Green tea", "No. 1", "Tea", "No. 3", "Coffee", null ]' in output
+
+
 def test_staging_copy_gets_its_settings_and_is_refreshed(tmp_path: Path) -> None:
     steps = """copy() {
         faunadb backup restore-database $EAST --tls-dir east-tls/load --store "$STORE" \\

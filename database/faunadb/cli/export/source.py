@@ -39,14 +39,16 @@ class ExportSource(ClusterClient):
                 return None
             raise
 
-    def pages(self, snapshot: ExportSnapshot, collection: int) -> Iterator[bytes]:
-        """Yield the documents of a collection as blocks of complete lines, in ID order."""
+    def pages(
+        self, snapshot: ExportSnapshot, collection: int, after: int | None = None
+    ) -> Iterator[bytes]:
+        """Yield the documents with IDs above `after` as blocks of complete lines, in ID order."""
 
         def page(after: int | None) -> httpx.Response:
             request = ExportRequest(snapshot, collection, after)
             return self.post(PAGE_PATH, msgspec.json.encode(request))
 
-        response = page(None)
+        response = page(after)
         yield response.content
         while AFTER_HEADER in response.headers:
             response = page(int(response.headers[AFTER_HEADER]))

@@ -26,10 +26,17 @@ def add_accepted(
     view: View, coll: CollectionDefinition, series: str, batch_id: int, ttls: dict[int, Time | None]
 ) -> None:
     """Store IDs for the batch with the receipt `batch_id`. Batches may share a list."""
-    list_id = _first_list_id(coll, series) | (batch_id & _LOWER_BITS)
+    list_id = _list_id(coll, series, batch_id)
     ids = _stored_ids(view.get(RECEIPTS, list_id))
     ids |= {each: None if ttl is None else min(ttl.micros, LONG_MAX) for each, ttl in ttls.items()}
     put_receipt(view, coll, list_id, {"ids": msgspec.msgpack.encode(ids)})
+
+
+def accepted_in_batch(
+    view: View, coll: CollectionDefinition, series: str, batch_id: int
+) -> set[int]:
+    """Return the IDs that `add_accepted` has stored for one batch."""
+    return set(_stored_ids(view.get(RECEIPTS, _list_id(coll, series, batch_id))))
 
 
 def accepted_page(view: View, coll: CollectionDefinition, request: AcceptedIds) -> AcceptedPage:
@@ -45,6 +52,10 @@ def accepted_page(view: View, coll: CollectionDefinition, request: AcceptedIds) 
     ]
     following = next(lists, None)
     return AcceptedPage(ids, None if following is None else following.id)
+
+
+def _list_id(coll: CollectionDefinition, series: str, batch_id: int) -> int:
+    return _first_list_id(coll, series) | (batch_id & _LOWER_BITS)
 
 
 def _first_list_id(coll: CollectionDefinition, series: str) -> int:

@@ -33,6 +33,7 @@ from faunadb.fql.importing.messages import (
     FILE_CHANGED,
     BatchImport,
     BatchResult,
+    CollectionShape,
     Collisions,
     Duplicate,
     InvalidRecord,
@@ -101,7 +102,7 @@ def import_batch(
     The caller must discard the writes if the result has `missing_collections`.
     """
     definition = target_collection(rt, batch.collection)
-    _require_built_constraints(definition)
+    require_built_constraints(definition)
     batch_id = receipt_id(definition, [batch.key, batch.origin], lines)
     receipt = view.get(RECEIPTS, batch_id)
     result = BatchResult() if receipt is None else _stored_result(receipt)
@@ -155,7 +156,7 @@ def target_collection(rt: Runtime, name: str) -> CollectionDefinition:
     return found
 
 
-def _require_built_constraints(coll: CollectionDefinition) -> None:
+def require_built_constraints(coll: CollectionDefinition) -> None:
     """Raise `QueryError` if a constraint lacks documents, so that it would miss duplicates."""
     for index in (*coll.constraints, *_staged_constraints(coll)):
         subject = f"The constraint `{index_text(index)}` of `{coll.name}`"
@@ -240,7 +241,7 @@ class _BatchWriter:
             if name in shapes
             for each in ids
         }
-        self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
+        self.decoder = record_decoder(rt, batch, shapes)
         self.notes = Notes(result.notes)
         self.has_generated_ids = False
         self.accepted: dict[int, Time | None] = {}  # the TTL of each document, by its ID
@@ -389,7 +390,7 @@ class _BatchWriter:
         except QueryError as error:
             view.discard_write(coll, doc_id)
             self._rt.epoch += 1
-            raise InvalidRecord(_reason(error)) from None
+            raise InvalidRecord(failure_reason(error)) from None
         if self._staged_constraints and (written := view.get(coll, doc_id)):
             self._find_duplicates(written)  # They refuse no write until the schema is committed.
         if record.id is None:
@@ -455,12 +456,20 @@ class _BatchWriter:
         return ttl
 
 
+def record_decoder(
+    rt: Runtime, batch: BatchImport, shapes: dict[str, CollectionShape]
+) -> RecordDecoder:
+    """Return a decoder that resolves the names of definitions in the database of `rt`."""
+    return RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
+
+
 def _definition_id(rt: Runtime, coll: int, name: str) -> int | None:
     found = find_definition(rt, coll, name)
     return None if found is None else found.id
 
 
-def _reason(error: QueryError) -> str:
+def failure_reason(error: QueryError) -> str:
+    """Return the violated constraints of a failed write, or else its message."""
     failures = (
         f"{MESSAGE.join(', ', map(path_text, paths))}: {message}".removeprefix(": ")
         for paths, message in error.constraint_failures

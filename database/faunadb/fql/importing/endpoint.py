@@ -22,8 +22,10 @@ from faunadb.fql.importing.messages import (
     ConvertedImport,
     RestrictedSchemaImport,
     SchemaImport,
+    UndoBatch,
 )
 from faunadb.fql.importing.schema import import_schema
+from faunadb.fql.importing.undo import undo_batch
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.context import Context
 from faunadb.fql.runtime.state import Compiler, Runtime
@@ -38,6 +40,7 @@ _Header = (
     | BatchImport
     | ConvertedImport
     | ComparedImport
+    | UndoBatch
 )
 _header_decoder: msgspec.json.Decoder[_Header] = msgspec.json.Decoder(_Header)
 
@@ -55,6 +58,9 @@ def handle_import(
         if isinstance(request, SchemaImport):
             status = NOT_APPLIED if request.dry_run else 200
             return status, msgspec.json.encode(import_schema(rt, request))
+        if isinstance(request, UndoBatch):
+            status = NOT_APPLIED if request.dry_run else 200
+            return status, msgspec.json.encode(undo_batch(rt, view, request, lines, budget))
         if isinstance(request, AcceptedIds):
             coll = target_collection(rt, request.collection)
             return 200, msgspec.json.encode(accepted_page(view, coll, request))

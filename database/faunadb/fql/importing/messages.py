@@ -1,7 +1,7 @@
 """The requests and responses of `/import/1`, which the server and `faunadb import` share.
 
-A request body is JSON Lines. Its first line is a `SchemaImport`, an `AcceptedIds` or a
-`BatchImport`. Each further line of a batch is one record, whose position counts those lines from 0.
+A request body is JSON Lines. Its first line is a `SchemaImport`, an `AcceptedIds`, a `BatchImport`
+or an `UndoBatch`. Each further line is one record, whose position counts those lines from 0.
 """
 
 from enum import StrEnum
@@ -140,6 +140,35 @@ class Collisions(msgspec.Struct, frozen=True):
 
     consumed: int
     ids: list[int]
+
+
+class UndoBatch(msgspec.Struct, frozen=True, tag_field="action", tag="undo"):
+    """The header of exported documents whose values a migration after `copy_us` has discarded.
+
+    `fields` has the path of each field to fill, with the IDs in this batch that have been filled.
+    """
+
+    collection: str
+    copy_us: int
+    fields: Annotated[
+        list[tuple[Annotated[tuple[str, ...], msgspec.Meta(min_length=1)], frozenset[int]]],
+        msgspec.Meta(min_length=1, max_length=TYPES_MAX),
+    ]
+    dry_run: bool = False
+
+
+UndoOutcome = Literal["filled", "intact", "changed", "deleted", "refused"]
+
+
+class UndoResult(msgspec.Struct, frozen=True):
+    """The response to `UndoBatch`. The client sends the records without an outcome again.
+
+    `migrations` has the time of each field's migration, and the series of its filled documents.
+    `outcomes` has the ID, the outcome and the text to report, if any, for the first records.
+    """
+
+    migrations: list[tuple[int, str]]
+    outcomes: list[tuple[int, UndoOutcome, str]]
 
 
 class NoteKind(StrEnum):

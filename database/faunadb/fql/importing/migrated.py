@@ -69,11 +69,12 @@ def _precedes_migration(exported: Definition, coll: CollectionDefinition, export
     return any(
         (isinstance(step, Move) and step.source[0] in fields and len(step.source) == 1)
         or (isinstance(step, Add) and step.value is not None and step.path[0] not in fields)
-        for step in _steps_after(coll, exported_us)
+        for step in steps_after(coll, exported_us)
     )
 
 
-def _steps_after(coll: CollectionDefinition, ts_us: int) -> list[Step]:
+def steps_after(coll: CollectionDefinition, ts_us: int) -> list[Step]:
+    """Return the steps of the migrations that have run since `ts_us`, oldest first."""
     return [step for each in coll.migrations if ts_us < each.before_us for step in each.steps]
 
 
@@ -94,7 +95,7 @@ def lacks_migration(
     keeps its time. A later migration must remove an undefined field, or change an invalid document.
     A field that its source had `dropped` too was written afterwards, as a wildcard allows.
     """
-    steps = _steps_after(coll, record.ts_us or 0)
+    steps = steps_after(coll, record.ts_us or 0)
     if not steps:
         return False
     fields = record.fields
