@@ -422,7 +422,7 @@ def test_large_references_are_charged_for_before_all_are_decoded(
     "text",
     [
         "ids.map(n => T(n)?.n)",
-        "ids.map(n => {\nlet d = T(n)\n[peek(d), d?.n][1]\n})",
+        "ids.map(n => {\nlet d = T(n)\n[peekAtT(d), d?.n][1]\n})",
         "ids.map(n => apply(d => d?.n, T(n)))",
         "ids.map(n => apply(id => T(id)?.n, n))",
         "ids.map(n => getter(n)(T(n))[1])",
@@ -438,6 +438,10 @@ def test_hidden_document_is_null_in_a_batch(text: str) -> None:
       let org = ["b", "a"][n % 2]
       C.create({t: T.create({id: n, n: n, org: org, kind: 1}), n: n, org: org})
     })""")
+    store.data("""Function.create({name: "peekAtT", role: "server", body: "d => d?.n",
+      signature: "(d: Ref<T>) => Any"})
+    Role.create({name: "peeker", membership: [{resource: "U"}],
+      privileges: [{resource: "peekAtT", actions: {call: true}}]}).name""")
 
     response = store.query(f"let ids = [1, 2, 3]\n{text}", "@doc/U/1", hints=False)
 
