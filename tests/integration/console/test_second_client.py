@@ -266,10 +266,11 @@ def test_edit_is_stored_once_although_the_leader_is_killed(
     three.wait_for_catch_up()
 
 
-def test_dropped_field_stays_in_its_collection(tab: Tab, database: Database) -> None:
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_dropped_field_stays_in_its_collection(tab: Tab, database: Database, newline: str) -> None:
     fields = "".join(f"  f{number}: Int?\n" for number in range(7))
     body = f"{{\n  total: Int?\n{fields[:22]}  note: String?\n{fields[22:]}}}\n"
-    text = f"collection Order {body}collection ArchivedOrder {body}"
+    text = f"collection Order {body}collection ArchivedOrder {body}".replace("\n", newline)
     database.push(text)
     database.query("Order.create({ note: 'a' }); ArchivedOrder.create({ note: 'b' }).id")
     tab.go_to("Schema")
@@ -283,7 +284,11 @@ def test_dropped_field_stays_in_its_collection(tab: Tab, database: Database) -> 
 
     notes = "[Order, ArchivedOrder].map(each => each.all().first()!.data['note'])"
     assert [None, "b"] == database.query(notes)
-    assert "total: Number?" in database.files()["main.fsl"]
+    text = text.replace("Int?", "Number?", 1)
+    assert (
+        text.replace("note: String?", "migrations { drop .note }", 1)
+        == database.files()["main.fsl"]
+    )
 
 
 def test_conflicting_schema_edits_are_not_merged(tab: Tab, database: Database) -> None:

@@ -158,7 +158,7 @@ function SchemaEditor(props: Props) {
 
   const names = files.size ? [...files.keys()].sort() : [FIRST_FILE];
   const file = names.includes(selected) ? selected : names[0]!;
-  const text = textIn(files, file);
+  const text = textIn(files, file).replaceAll("\r\n", "\n");
   const changed = changedFiles(active, files);
   const canReview = !reviewing.isBusy && !pushing.isBusy && staleEdits(active, edits).size === 0;
 
@@ -168,9 +168,10 @@ function SchemaEditor(props: Props) {
     pushing.reset();
   }
 
-  function edit(name: string, content: string) {
+  function edit(name: string, typed: string) {
     const next = editsOn(active);
     const base = next.get(name)?.base ?? textIn(active, name);
+    const content = base.includes("\r\n") ? typed.replace(/\r?\n/g, "\r\n") : typed;
     if (content === base && active.has(name)) next.delete(name);
     else next.set(name, { ...next.get(name), base, text: content });
     setEdits(next);

@@ -29,8 +29,8 @@ const STAGED_STATES = {
 const nameOf = ({ definition, collection }: Index) => `${definition} of ${collection}`;
 
 function progressText(index: Index): string {
-  const indexed = `${countText(index.documents_indexed ?? 0, "document")} indexed`;
-  return `${nameOf(index)}: ${index.searching ? "searching for duplicates" : indexed}`;
+  const done = `${countText(index.documents_indexed ?? 0, "document")} done`;
+  return `${nameOf(index)}: ${index.searching ? "searching for duplicates" : done}`;
 }
 
 function duplicatesText({ constraint, collection, staged, count, examples }: Duplicates): string {
@@ -44,7 +44,7 @@ export function IndexNotices({ indexes, staged }: { indexes: Index[]; staged: St
     <>
       <ListNotice
         tone="info"
-        title="Index builds:"
+        title="In progress:"
         items={[...new Set(indexes.filter(isInProgress).map(progressText))]}
       />
       <ListNotice
