@@ -8,6 +8,9 @@ PAGES = f"{LAWS}/test_pages.py"
 PASSED = f"{LAWS}/test_passed_documents.py"
 HIDING = f"{PASSED}::test_hiding_a_passed_document_changes_nothing_or_fails_the_call"
 SNAPSHOT = f"{LAWS}/test_function_cursors.py::test_cursor_shows_its_snapshot_or_is_refused"
+TYPE_CHANGES = (
+    f"{LAWS}/test_type_changes.py::test_change_is_accepted_exactly_if_every_document_fits"
+)
 CHECKS = "tests/unit/faunadb/node/leader/test_index_checks.py"
 REPAIR = f"{CHECKS}::test_wrong_entries_and_totals_are_repaired_while_clients_read_and_write"
 CHANGES = "tests/unit/faunadb/node/query/test_schema_changes.py"
@@ -70,21 +73,21 @@ MUTATIONS = (
     ),
     Mutation(
         name="client chooses the snapshot of a cursor",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="return ts == issued_us or (is_known and ts > issued_us)",
         new="return True",
         test=f"{PAGES}::test_time_that_a_client_appends_reveals_no_history",
     ),
     Mutation(
         name="cursor survives a change of the code that sorts it",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="if flags[2:] and flags[2] != order_digest(rt, tree):",
         new="if False:",
         test=f"{CHANGES}::test_cursor_continues_its_order_or_fails_after_a_change_of_code",
     ),
     Mutation(
         name="cursor includes the later writes of its query",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="rt.view.before_writes_us if rt.may_write else",
         new="0 if False else",
         test=f"{PAGES}::test_loop_that_moves_its_documents_visits_each_once",
@@ -119,21 +122,21 @@ MUTATIONS = (
     ),
     Mutation(
         name="page of a function with a role shows what its filter now excludes by a reference",
-        file="fql/executor/later_pages.py",
+        file="fql/executor/pagination/later_pages.py",
         old="current, _ = present.run(rt, page, rt, source, size, cursor.position)",
         new="current = items",
         test=f"{LAWS}/test_page_jobs.py::test_job_in_a_function_fails_if_its_filter_now_excludes_a_document",
     ),
     Mutation(
         name="frozen page of a job shows what the function's filter now excludes",
-        file="fql/executor/later_pages.py",
+        file="fql/executor/pagination/later_pages.py",
         old="if cursor.is_frozen or ",
         new="if ",
         test=f"{LAWS}/test_page_jobs.py::test_filter_of_a_function_is_tested_for_every_later_page",
     ),
     Mutation(
         name="cursor of a function with a role reads the present",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="if guards_access(rt, rt.context) and (ts != now or held is None):",
         new="if False:",
         test=SNAPSHOT,
@@ -154,7 +157,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="caller chooses the commit time of a function's cursor",
-        file="fql/executor/cursors.py",
+        file="fql/executor/pagination/cursors.py",
         old="if key and not time_signatures.is_signed(key, time_text, signature):",
         new="if False:",
         test=f"{LAWS}/test_page_jobs.py::test_time_of_a_function_cannot_be_changed",
@@ -165,6 +168,27 @@ MUTATIONS = (
         old="return bool(reader.function_role) and",
         new="return False and",
         test=f"{LAWS}/test_page_jobs.py::test_cursor_of_a_function_never_shows_what_its_filter_now_excludes",
+    ),
+    Mutation(
+        name="commit of a narrower type ignores the documents that do not fit",
+        file="fql/schema_api/staging.py",
+        old="if failure := staged_failure(rt, coll):",
+        new='if failure := "":',
+        test=TYPE_CHANGES,
+    ),
+    Mutation(
+        name="check of a narrower type misses the writes beside it",
+        file="store/document_writer.py",
+        old="for index in staged.maintained_indexes:",
+        new="for index in [one for one in staged.maintained_indexes if not one.fits]:",
+        test=TYPE_CHANGES,
+    ),
+    Mutation(
+        name="check of a narrower type skips the stored documents",
+        file="store/catalog/type_checks.py",
+        old="IndexStatus.COMPLETE if is_complete else IndexStatus.BUILDING",
+        new="IndexStatus.COMPLETE",
+        test=TYPE_CHANGES,
     ),
     Mutation(
         name="watched fields decide about an add",

@@ -75,6 +75,7 @@ def pod(item: Object) -> Pod | None:
         role=labels.get(names.ROLE, ""),
         serving=labels.get(names.SERVING, ""),
         template_hash=annotation(item, names.TEMPLATE_HASH),
+        image=container_spec(item).get("image", ""),
         unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
         waiting=waiting_state(item).get("reason", ""),
         exit_code=last_exit.get("exitCode"),
@@ -161,6 +162,8 @@ def pvc(item: Object) -> Pvc:
         delete_after=_timestamp(annotation(item, names.DELETE_AFTER)),
         volume_name=item["spec"].get("volumeName", ""),
         any_zone=annotation(item, names.ANY_ZONE) == "true",
+        no_node_added=annotation(item, names.NO_NODE_ADDED),
+        rejected_template=annotation(item, names.REJECTED_TEMPLATE),
     )
 
 

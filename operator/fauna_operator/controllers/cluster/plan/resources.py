@@ -12,7 +12,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+from fauna_operator.controllers.cluster.drains import budgeted_voters
 from fauna_operator.controllers.cluster.plan import zones
+from fauna_operator.controllers.cluster.plan.certificates import ensure_ca
 from fauna_operator.controllers.cluster.plan.member_loss import absent_voters, lost_voters
 from fauna_operator.controllers.cluster.plan.membership import surplus_learners
 from fauna_operator.controllers.cluster.plan.pods import new_pod
@@ -39,14 +41,12 @@ from fauna_operator.model import (
     Authorities,
     Blocked,
     Create,
-    CreateCa,
     Delete,
     IssueCertificate,
     ModifyPvc,
     Pod,
     Pvc,
     ResizePvc,
-    names,
 )
 from fauna_operator.model.actions import Event
 from fauna_operator.model.api.units import iso, seconds
@@ -56,6 +56,7 @@ from fauna_operator.model.names import (
     ANY_ZONE,
     DELETE_AFTER,
     DIVERGED,
+    NO_NODE_ADDED,
     NONCE,
     QUARANTINED,
     ROLE,
@@ -96,21 +97,10 @@ def report_server_secret(view: View) -> Outcome:
 
 def ensure_secrets(view: View) -> Outcome:
     """Create the CA and the root secret, and issue the members' certificates."""
-    desired = view.desired
     inventory = view.observed.inventory
-    actions: list[Action] = []
-    blockers: list[Blocked] = []
-    if inventory.ca is None and not inventory.certificates:
-        actions.append(CreateCa(names.ca(desired.name)))
-    elif inventory.ca is None:
-        message = (
-            f"Secret {names.ca(desired.name)} is missing: members keep serving, but no member can "
-            "join and the operator cannot query them; restore the Secret"
-        )
-        blockers.append(Blocked(Reason.CA_SECRET_MISSING, message))
-    root_secret = ensure_source(view)
-    actions += root_secret.actions
-    blockers += root_secret.blocked
+    ca, root_secret = ensure_ca(view), ensure_source(view)
+    actions = [*ca.actions, *root_secret.actions]
+    blockers = [*ca.blocked, *root_secret.blocked]
     if inventory.ca is not None and view.now < inventory.ca.not_after:
         actions.extend(_certificates_to_issue(view, inventory.ca))
     blockers += report_server_secret(view).blocked
@@ -124,7 +114,7 @@ def ensure_objects(view: View) -> Outcome:
     actions: list[Action] = []
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
     if desired.spec.pod_disruption_budget.enabled:
-        manifests.append(disruption_budget(desired, _voter_count(view)))
+        manifests.append(disruption_budget(desired, budgeted_voters(desired, view.observed)))
     else:
         actions += _delete_object(
             view, "PodDisruptionBudget", desired.name, "podDisruptionBudget.enabled is false"
@@ -167,14 +157,6 @@ def _has_read_replica(view: View) -> bool:
         )
         for pod in view.observed.inventory.pods
     )
-
-
-def _voter_count(view: View) -> int:
-    """Return the number of voters, or the last known number if there is no leader."""
-    configuration = view.observed.configuration
-    if configuration is not None:
-        return len(configuration.voters)
-    return int(view.observed.status.get("voters", view.desired.spec.voters))
 
 
 def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:
@@ -307,7 +289,7 @@ def ensure_pods(view: View) -> Outcome:
                 message = f"pod {view.desired.member(member_id)} of the deleted FaunaCluster"
                 blockers.append(Blocked(Reason.ADOPTING, f"waiting for {message} to terminate"))
             elif would_take_node(view, member_id):
-                message = f"member {member_id} waits, because a voter needs its only node"
+                message = f"member {member_id} waits, because a voter needs its node"
                 blockers.append(Blocked(Reason.UNSCHEDULABLE, message))
             elif member_id in view.observed.inventory.certificates:
                 missing.append(member_id)
@@ -339,11 +321,16 @@ def delete_broken_pods(view: View) -> Outcome:
                 actions.append(_delete_pod(pod, "its node is gone", force=True))
         elif pod.phase in ("Failed", "Succeeded"):
             actions.append(_delete_pod(pod, pod.phase))
-        elif view.holds_deleted_pvc(pod) or pod.template_hash == view.target_hash:
+        elif view.holds_deleted_pvc(pod) or _is_current(view, pod):
             continue
         elif (why := _failure(view, pod)) and _would_be_updated(view, pod):
             actions.append(_delete_pod(pod, f"{why}, and its template changed"))
     return Outcome(tuple(actions))
+
+
+def _is_current(view: View, pod: Pod) -> bool:
+    template = view.fallback(pod.member_id) or view.template_for(pod.member_id)
+    return pod.template_hash == view.hash_of(template)
 
 
 def _would_be_updated(view: View, pod: Pod) -> bool:
@@ -454,12 +441,14 @@ def mark_volumes(view: View) -> Outcome:
             nonces[peer.id] = progress.nonce
     for pvc in view.observed.inventory.pvcs:
         nonce = nonces.get(pvc.member_id)
+        is_placed = pvc.member_id in staying and view.healthy(pvc.member_id)
         if nonce and not pvc.nonce and not pvc.deleting:
             actions.append(_annotate(pvc, annotations={NONCE: nonce}, why="nonce"))
         elif _has_diverged(view, pvc.member_id) and not pvc.diverged and not pvc.deleting:
             actions.append(_annotate(pvc, annotations={DIVERGED: "true"}, why="diverged"))
-        elif pvc.any_zone and pvc.member_id in staying and view.healthy(pvc.member_id):
-            actions.append(_annotate(pvc, annotations={ANY_ZONE: None}, why="placed"))
+        elif is_placed and (pvc.any_zone or pvc.no_node_added):
+            cleared = dict.fromkeys((ANY_ZONE, NO_NODE_ADDED))
+            actions.append(_annotate(pvc, annotations=cleared, why="placed"))
     return Outcome(tuple(actions))
 
 

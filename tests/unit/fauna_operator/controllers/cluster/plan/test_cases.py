@@ -44,8 +44,11 @@ from fauna_operator.model import (
     Pvc,
     TemplateHistory,
 )
+from fauna_operator.model.api.cluster.status import merged
+from fauna_operator.model.api.common import as_json
 from fauna_operator.model.api.stores import BackupStore, S3Store
 from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
+from fauna_operator.model.images import ImageRecord, PodFields
 from fauna_operator.model.names import REPLACES
 from fauna_operator.model.nodes import NodeList
 from fauna_operator.model.observed import PromotionRecord, StandbyRecord
@@ -150,11 +153,17 @@ def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
         unready_s={f"p{member_id}": s for member_id, s in case.get("unready_s", {}).items()},
         since_leader_s=case.get("since_leader_s"),
         leaderless_s=case.get("leaderless_s", 0.0),
-        status=case.get("status", {}),
+        status=_status(case, desired),
         new_cluster_id=ID,
         replay_gap_s=case.get("replay_gap_s", 0.0),
         archived_index=case.get("archived_index", 0),
     )
+
+
+def _status(case: dict[str, Any], desired: Desired) -> Any:
+    """Return the status of a cluster in which the images of the spec are proven."""
+    images = as_json(ImageRecord(PodFields.of(desired.spec)))
+    return merged({"internal": {"images": images}}, case.get("status", {}))
 
 
 def _identity(given: Any) -> ClusterIdentity | None:
@@ -174,7 +183,10 @@ def _inventory(
     case: dict[str, Any], desired: Desired, identity: ClusterIdentity | None
 ) -> Inventory:
     objects_exist = case.get("objects") != "none"
-    voters = case.get("budget") or len(case.get("voters", [])) or desired.spec.voters
+    voters = len(case.get("voters", [])) or desired.spec.voters
+    promotable = set(case.get("learners", [])) - set(case.get("behind", []))
+    coming = voters + len(promotable) if case.get("open", True) else desired.spec.voters
+    voters = case.get("budget") or max(voters, min(coming, desired.spec.voters))
     pods = tuple(_pod(given, case, desired) for given in case.get("pods", []))
     current = [pod for pod in pods if pod.ready and pod.template_hash == template_hash(desired)]
     readers = {pod.member_id for pod in current if pod.role == "learner"}
