@@ -200,3 +200,23 @@ def test_staged_definitions_are_not_shown_as_active(tab: Tab, database: Database
     tab.dialog.get_by_label("Name").fill("Other")
     tab.click("Create")
     expect(tab.alert).to_contain_text("A schema is staged")
+
+
+def test_check_of_a_narrower_type_is_reported_in_the_servers_words(
+    tab: Tab, database: Database
+) -> None:
+    database.push(with_member("n: Int?"))
+    database.query("Set.sequence(0, 300).forEach(n => Thing.create({ n: if (n != 299) n }))")
+    tab.go_to("Schema")
+    tab.write("Schema file", with_member("n: Int"))
+    tab.click("Review and push")
+    tab.confirm("Push")
+    expect(tab.alert).to_contain_text("failed and was abandoned")
+    screenshot(tab, "narrower-type")
+
+    database.query("Thing.where(.n == null).forEach(.delete())")
+    tab.click("Review and push")
+    tab.confirm("Push")
+
+    expect(tab.page.get_by_text("The schema was pushed.")).to_be_visible()
+    assert {"main.fsl": with_member("n: Int")} == database.files()

@@ -39,7 +39,8 @@ export async function prepareCommit(client: Client): Promise<Staged> {
     readAllIndexes(client),
     readSchema(client, true),
   ]);
-  if (indexes.some(({ name, staged }) => staged && !name)) await pushSchema(client, schema, true);
+  const hasConstraint = indexes.some(({ name, terms, staged }) => staged && !name && terms.length);
+  if (hasConstraint) await pushSchema(client, schema, true);
   return readWhenSettled(client);
 }
 
