@@ -8,7 +8,9 @@ import pytest
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.model import names
 from fauna_operator.model.objects import Object, container_spec
+from fauna_operator.render.backups import EXPIRY_INTERVAL_S
 from support.k8s import fake_jobs, fake_restore
+from support.k8s.fake_archiver import ArchivedCluster
 from support.k8s.fake_cluster import NAME, conditions
 
 LONG_AGO = "2020-01-01T00:00:00Z"
@@ -132,3 +134,30 @@ def test_inspection_of_a_copied_volume_continues_after_the_correction() -> None:
     env.settle(**CPU_LIMIT)
 
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+
+
+def test_job_that_records_keep_starts_after_the_correction() -> None:
+    env = backups()
+    env.settle(**CPU_LIMIT)
+    env.objects["FaunaBackup", "one"]["spec"]["keep"] = True
+    env.settle(resources={})
+    assert not env.kept
+
+    env.settle(**CPU_LIMIT)
+
+    assert {env.status("one")["backupID"]} == env.kept
+
+
+def test_expiry_job_follows_a_corrected_image() -> None:
+    cluster = ArchivedCluster()
+    cluster.env.now += EXPIRY_INTERVAL_S
+    cluster.reconcile()
+    key = "Job", f"{NAME}-expire-backups"
+    assert is_rejected(cluster.env, cluster.env.objects[key])
+
+    cluster.spec["image"] = {"tag": "corrected"}
+    cluster.reconcile()
+    cluster.reconcile()
+
+    pod = cluster.env.objects[key]["spec"]["template"]
+    assert "faunadb:corrected" == container_spec(pod)["image"]

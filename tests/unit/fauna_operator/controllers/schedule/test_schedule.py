@@ -3,6 +3,7 @@
 import asyncio
 from datetime import UTC, datetime
 from typing import Any
+from unittest import mock
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -12,12 +13,15 @@ from hypothesis import strategies as st
 
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
+from fauna_operator.controllers.job import observe as job_observation
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import names
 from fauna_operator.model.api.schedule import Retention
 from fauna_operator.model.api.units import iso
+from fauna_operator.model.enums import Reason
+from fauna_operator.model.problems import Problem
 from support.effort import sample
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment, backup, new_environment
@@ -359,6 +363,19 @@ def test_forbid_policy_waits_for_running_backup() -> None:
     asyncio.run(main())
 
     assert backup_names(1, 2) == scenario.created()
+
+
+def test_forbid_policy_passes_a_few_backups_that_cannot_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    scenario = Scenario(with_schedule(new_environment()))
+    problem = Problem("job", Reason.UNSCHEDULABLE)
+    monkeypatch.setattr(job_observation, "diagnose_job", mock.AsyncMock(return_value=problem))
+    monkeypatch.setattr(scenario.env, "_check_job", lambda _: None)  # none of them runs
+
+    asyncio.run(scenario.advance(HOUR * 5, step=HOUR / 2, finish=False))
+
+    assert backup_names(1, 2, 3) == scenario.created()
 
 
 def test_replace_policy_deletes_running_backup() -> None:
