@@ -12,7 +12,6 @@ import msgspec
 from fauna_operator.controllers.cluster.forecast.run import predict
 from fauna_operator.controllers.cluster.forecast.summary import Finding, Forecast
 from fauna_operator.controllers.cluster.forecast.world import PVC, Snapshot
-from fauna_operator.controllers.cluster.observe.images import is_image_check
 from fauna_operator.controllers.cluster.observe.parse import server_secret_error
 from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.controllers.cluster.status.releases import recorded_policy
@@ -26,6 +25,7 @@ from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.references import Referents
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.inheritance import with_inherited
+from fauna_operator.render.ownership import is_image_check
 from fauna_plugin.kubectl import CLUSTER, STORE, Kubectl, NotFound, Refused
 
 NOT_CHECKED = "NotChecked"

@@ -81,6 +81,7 @@ class ImageCheck(msgspec.Struct, frozen=True):
     restart_requested_at: str = ""  # when it was created
     created: float = 0.0
     deleting: bool = False
+    is_finalizing: bool = False  # It was deleted by force, and only finalizers keep it.
     has_ended: bool = False
     feature_level: int = 0  # the highest that `image` supports; 0 until it has reported that
     has_passed: bool = False  # It has reported the level, and every container has started.

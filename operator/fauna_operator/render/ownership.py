@@ -8,7 +8,7 @@ Note: labels and owner references prevent accidents and name squatting. They do 
 may write that kind of object, because such a user can also edit the genuine one.
 """
 
-from fauna_operator.model import Desired, names
+from fauna_operator.model import Desired, images, names
 from fauna_operator.model.objects import Object, decimal
 
 
@@ -55,15 +55,22 @@ def _owners(item: Object) -> list[Object]:
 def is_part_of(item: Object, desired: Desired) -> bool:
     """Return whether an object that has the cluster's label is really one of its objects.
 
-    A pod or PVC must also have its member's name. The identity on a PVC is checked at adoption.
+    A pod or PVC must also have its member's name, unless it checks an image. The identity on a
+    PVC is checked at adoption.
     """
     name = item["metadata"]["name"]
     number = member_id(item)
     if item["kind"] == "PersistentVolumeClaim":
         return bool(number) and name == desired.pvc_name(number or 0)
-    if item["kind"] == "Pod" and (number is None or name != desired.member(number)):
+    is_member = number is not None and name == desired.member(number)
+    if item["kind"] == "Pod" and not (is_member or (number is None and is_image_check(item))):
         return False
     return belongs_to_cluster(item, desired.name)
+
+
+def is_image_check(pod: Object) -> bool:
+    """Return whether a pod, or its manifest, checks new images."""
+    return is_managed(pod, names.COMPONENT, images.COMPONENT)
 
 
 def member_id(item: Object) -> int | None:

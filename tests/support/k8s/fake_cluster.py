@@ -16,7 +16,6 @@ from typing import Any
 import msgspec
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.controllers.cluster.observe.images import is_image_check
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import (
@@ -31,6 +30,7 @@ from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 from fauna_operator.model.observed import CopyProgress, Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
+from fauna_operator.render.ownership import is_image_check
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
 from support.k8s.copies import deep_copy
 
@@ -78,7 +78,7 @@ class ClusterEnvironment(FaultyApiServer):
     async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         found = await super().find(kind, namespace, labels)
         if kind == "Pod":
-            found += await super().find(CHECK, namespace, labels)
+            found += (p | {"kind": kind} for p in await super().find(CHECK, namespace, labels))
         if self.shuffle is not None:
             self.shuffle.shuffle(found)
         return found

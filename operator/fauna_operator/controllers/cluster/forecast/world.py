@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.cluster.observe import parse
-from fauna_operator.controllers.cluster.observe.images import image_check, is_image_check
+from fauna_operator.controllers.cluster.observe.images import image_check
 from fauna_operator.controllers.cluster.placement import Placement
 from fauna_operator.model import (
     Action,
@@ -57,7 +57,7 @@ from fauna_operator.model.placement import NodeAffinity
 from fauna_operator.model.problems import pod_problem
 from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
 from fauna_operator.render import parse_template_history
-from fauna_operator.render.ownership import is_part_of, member_id
+from fauna_operator.render.ownership import is_image_check, is_part_of, member_id
 from fauna_operator.render.restrictions import pod_images
 
 PVC = "PersistentVolumeClaim"

@@ -8,16 +8,11 @@ import msgspec
 from fauna_operator.controllers.cluster.observe.parse import annotation
 from fauna_operator.model import names
 from fauna_operator.model.api.units import epoch
-from fauna_operator.model.images import COMPONENT, CheckResult, ImageCheck
+from fauna_operator.model.images import CheckResult, ImageCheck
 from fauna_operator.model.objects import CONTAINER, Object, container_spec, termination
 from fauna_operator.model.problems import PERSISTENT_REASONS, may_be_running, pod_problem
 from fauna_operator.model.results.jobs import decode_result
 from fauna_operator.render.images import START_CONTAINER
-
-
-def is_image_check(pod: Object) -> bool:
-    """Return whether a pod, or its manifest, checks new images."""
-    return bool(pod["metadata"].get("labels", {}).get(names.COMPONENT) == COMPONENT)
 
 
 def image_check(pod: Object) -> ImageCheck:
@@ -46,6 +41,7 @@ def image_check(pod: Object) -> ImageCheck:
         restart_requested_at=annotation(pod, names.RESTARTED_AT),
         created=epoch(metadata["creationTimestamp"]),
         deleting="deletionTimestamp" in metadata,
+        is_finalizing=metadata.get("deletionGracePeriodSeconds") == 0,
         has_ended=status.get("phase") == "Failed" or (bool(termination(pod)) and not level),
         feature_level=level,
         has_passed=level > 0 and len(unproven) == 1,

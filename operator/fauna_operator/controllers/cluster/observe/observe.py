@@ -23,7 +23,6 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.observe.images import (
     image_check,
-    is_image_check,
     log_reader_images,
 )
 from fauna_operator.controllers.cluster.observe.nodes import NodeReader
@@ -49,7 +48,7 @@ from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.problems import finalizer_problem
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history, template_hash
-from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
+from fauna_operator.render.ownership import if_own, is_image_check, is_owned_by, is_part_of
 from fauna_operator.runtime.client_certificates import client_certificates
 from fauna_operator.runtime.node_cache import NodeCache
 from fauna_operator.runtime.role_changes import read_role_changes
@@ -347,7 +346,7 @@ async def _read_inventory(
         node_list=node_list,
         templates=parse_template_history(config_maps.get(f"{desired.name}-template"), desired),
         image_checks=tuple(
-            [await _diagnose_check(kube, p) for p in own("Pod") if is_image_check(p)]
+            [await _diagnose_check(kube, p) for p in found["Pod"] if is_image_check(p)]
         ),
         log_reader_images=log_reader_images(listed["Pod"].result()),
     )

@@ -68,7 +68,7 @@ def check_images(view: View) -> Outcome:
     # An upgrade that the owner has not asked for leaves the cluster Ready; see `pendingUpdate`.
     is_reported = obstacle is not None and obstacle.reason != view.staging.reason
     blocked = (obstacle,) if obstacle and is_reported else ()
-    return Outcome(tuple(stop_checks(obsolete) or missing), blocked)
+    return Outcome(tuple(stop_checks(obsolete) if obsolete else missing), blocked)
 
 
 def check_images_for_job(view: View) -> Outcome:
