@@ -80,11 +80,11 @@ class WorkloadEnvironment(ZonedEnvironment):
         raise InvariantViolation("the operator did not converge:\n" + "\n".join(self.log[-30:]))
 
     async def _step(self) -> None:
-        key, options = (NAMESPACE, NAME), {"policy": self.policy}
-        archive = ArchiveReconciler(self, key, self.now, read_report=no_report, **options)
+        key, policy = (NAMESPACE, NAME), self.policy
+        archive = ArchiveReconciler(self, key, self.now, read_report=no_report, policy=policy)
         self.process = self.process or self.operator(self.policy)
         backups = [
-            BackupReconciler(self, ClusterLocks(), (NAMESPACE, name), self.now, **options)
+            BackupReconciler(self, ClusterLocks(), (NAMESPACE, name), self.now, policy=policy)
             for kind, name in self.objects
             if kind == BACKUP
         ]
