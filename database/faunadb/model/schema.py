@@ -17,8 +17,19 @@ from typing import Any, Literal
 import msgspec
 
 from faunadb.model.collation import COLLATION_VERSION
+from faunadb.model.field_types import ObjectOf
 from faunadb.model.migration_steps import StoredMigration
-from faunadb.model.values import Date, Fields, Long, Ref, Time, Uuid, Value
+from faunadb.model.values import (
+    TRANSACTION_TIME,
+    Date,
+    Fields,
+    Long,
+    Ref,
+    Time,
+    TransactionTime,
+    Uuid,
+    Value,
+)
 from faunadb.model.words import analyzer_version
 
 
@@ -61,8 +72,27 @@ STAGED_COLLECTIONS = (
     SystemCollection.ROLE,
     SystemCollection.ACCESS_PROVIDER,
 )
+SYNC_BUILD_DOCUMENTS_MAX = 128  # A larger collection is indexed and checked in the background.
+# The names of the hidden indexes of a staged definition (`store/catalog/type_checks.py`).
+TYPE_CHECK = "$types"
+COMMIT_BLOCKER = "$upgrade"
 COUNTED_TERM_LENGTH_MAX = 1024  # Of a string or bytes. Every version of a total repeats its terms.
 OTHER_TERM: Value = []  # Replaces each term of a total that is not `is_counted_term`.
+RESERVED_FIELDS = frozenset(
+    {
+        "id",
+        "coll",
+        "ts",
+        "data",
+        "update",
+        "replace",
+        "delete",
+        "exists",
+        "updateData",
+        "replaceData",
+    }
+)
+SPECIAL_FIELDS = RESERVED_FIELDS | {"ttl"}
 # A signature admits a type of number only if it matches. An open object or a literal can too.
 _NUMBER_SIGNATURES: Mapping[type, re.Pattern[str]] = {
     int: re.compile(r"Int|Long|Number|Any|\.\.\.|\d"),
@@ -158,6 +188,7 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     # running check reads (`store/catalog/index_check.py`). Both are 0 if there is none.
     builder: int = 0
     checked_at_us: int = 0
+    fits: ObjectOf | None = None  # For `TYPE_CHECK`: a document of this type has no entry.
 
     @property
     def needs_check(self) -> bool:
@@ -262,6 +293,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def backing_indexes(self) -> tuple[IndexDefinition, ...]:
         """The indexes and the aggregates, which are built and removed in the same way."""
         return (*self.indexes, *self.aggregates)
+
+    @property
+    def type_check(self) -> IndexDefinition | None:
+        """The hidden index of a staged definition with narrower types, or None."""
+        return next((index for index in self.indexes if index.fits is not None), None)
 
     @cached_property
     def constraints(self) -> tuple[IndexDefinition, ...]:
@@ -537,6 +573,12 @@ class Document(msgspec.Struct, frozen=True, gc=False):
     def shown_ts(self) -> int | None:
         """The value of the field `ts` in queries and indexes. None is the transaction's time."""
         return self.ts if self.original_ts is None else self.original_ts
+
+
+def document_ts(document: Document) -> Time | TransactionTime:
+    """Return the value of `ts`, which is `TransactionTime` for a version written by this query."""
+    ts = document.shown_ts
+    return TRANSACTION_TIME if ts is None else Time.from_micros(ts)
 
 
 # The terms of one lookup in an index, and its lower and upper bound in index order.

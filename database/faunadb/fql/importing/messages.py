@@ -210,7 +210,7 @@ class CollectionShape(msgspec.Struct, frozen=True):
 class SchemaResult(msgspec.Struct, frozen=True):
     """The number of definitions that were created, and every collection by name and alias.
 
-    `can_convert` is whether the member accepts a `ConvertedImport` and an `AcceptedIds`.
+    `can_convert` is always true. The commands of 0.6.0 send no `AcceptedIds` without it.
     `access_rules` are the created roles and access providers, such as "role customer".
     `is_first` is whether the database was unused when the `run` began. It is None from a member
     that cannot determine that. `is_own_export` is whether the export is of this very database.
