@@ -6,12 +6,13 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import read_referents
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
-from fauna_operator.model.api.cluster.status import stored_role
+from fauna_operator.model.api.cluster.status import cluster_status, stored_role
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.render.backups import parse_cluster
+from fauna_operator.render.images import with_proven_images
 from fauna_operator.render.ownership import if_own
 
 
@@ -34,8 +35,9 @@ async def read_archived_index(
     source = parse_cluster(resource, image, await read_referents(kube, resource))
     if source is None:
         return 0
+    proven = with_proven_images(desired, cluster_status(resource))
     try:
-        report = await find_report(kube, read_report, desired, source)
+        report = await find_report(kube, read_report, proven, source)
     except Refused, Unreachable:  # the condition Recoverable has the cause
         return 0
     return report.archived_index if report.incarnation == source.incarnation else 0

@@ -1,5 +1,6 @@
 """Tests of the pod of an image check: its manifest, its report and the reading of its status."""
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -8,10 +9,13 @@ from typing import Any
 
 import pytest
 
+from fauna_operator.controllers.cluster.observe import standby
 from fauna_operator.controllers.cluster.observe.images import image_check
+from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster.versions import released_level
 from fauna_operator.model.objects import container_spec
 from fauna_operator.render.images import START_CONTAINER, check_pod
+from support.k8s.fake_archiver import ArchivedCluster
 from support.k8s.rendered_pods import cluster
 from support.k8s.stores import desired_of
 from support.upgrade import WORKING_TREE, released_version
@@ -75,6 +79,20 @@ def test_check_has_only_the_new_sidecars_and_none_can_hold_it_up() -> None:
     assert [START_CONTAINER] == [each["name"] for each in spec["initContainers"]]
     assert [{"name": "new", "image": "new:1"}] == spec["containers"][1:]
     assert "a" == spec["serviceAccountName"]
+
+
+def test_demotion_finds_the_archiver_while_the_spec_has_a_wrong_image(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    archived = ArchivedCluster()
+    archived.recovery, archived.identity["archived_index"] = {}, 7
+    archived.status["image"], archived.spec["image"] = DEFAULT_IMAGE, {"tag": "typo"}
+    resource = archived.env.objects["FaunaCluster", "orders"]
+    monkeypatch.setattr(standby, "awaits_archiver", lambda *_: True)
+
+    arguments = archived.env, archived._report, desired_of(resource), resource, DEFAULT_IMAGE
+
+    assert 7 == asyncio.run(standby.read_archived_index(*arguments))
 
 
 @pytest.mark.slow
