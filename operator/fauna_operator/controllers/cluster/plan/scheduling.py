@@ -122,15 +122,16 @@ def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ..
 def reclaim_node(view: View) -> Outcome:
     """Delete the pod of a learner that has taken the node of a pending voter. It needs no leader.
 
-    A node that seems free may be filled by pods that the operator cannot see. Such a node protects
-    only a learner that is already serving.
+    A node that seems free may be filled by pods that the operator cannot see, so it does not help.
+    The voter may also be pending for another reason, so one serving learner gives way at a time.
     """
     pods = view.observed.member_pods
     for waiting in pods:
         if not (waiting.unschedulable and _must_return(view, waiting)):
             continue
         learners = [pod for pod in pods if _is_learner(view, pod)]
-        if learners and view.placement.nodes_for(waiting.member_id, waiting.avoided_zones):
+        running = {pod.member_id for pod in pods if not pod.deleting}
+        if any(_competes(view, each, waiting) for each in set(view.member_ids) - running):
             learners = [p for p in learners if not p.ready or not _has_joined(view, p.member_id)]
         member_ids = {pod.member_id for pod in learners}
         if occupants := view.placement.displaceable(waiting.member_id, member_ids):
@@ -151,6 +152,12 @@ def would_take_node(view: View, member_id: int) -> bool:
 
     The scheduler retries the voter after a backoff, so the new pod would get the node first.
     """
+    waiting = (p for p in view.observed.member_pods if p.unschedulable and _must_return(view, p))
+    return any(_competes(view, member_id, pod) for pod in waiting)
+
+
+def _competes(view: View, member_id: int, waiting: Pod) -> bool:
+    """Return whether a member is a learner that has had a node, and could take one of a pod's."""
     pvc = view.observed.pvc(member_id)
     if pvc is None or pvc.affinity is None:  # it has never had a node
         return False
@@ -158,14 +165,8 @@ def would_take_node(view: View, member_id: int) -> bool:
     learners = () if configuration is None or configuration.pending else configuration.learners
     if not is_new(view, member_id) and all(each.id != member_id for each in learners):
         return False
-    for waiting in view.observed.member_pods:
-        if waiting.unschedulable and _must_return(view, waiting):
-            nodes = view.placement.nodes_for(waiting.member_id, waiting.avoided_zones)
-            wanted = {node.name for node in nodes}
-            is_wanted = [node.name in wanted for node in view.placement.nodes_for(member_id)]
-            if any(is_wanted) and (all(is_wanted) or not _has_joined(view, member_id)):
-                return True
-    return False
+    wanted = {n.name for n in view.placement.nodes_for(waiting.member_id, waiting.avoided_zones)}
+    return any(node.name in wanted for node in view.placement.nodes_for(member_id))
 
 
 def is_displaced(view: View, learner_id: int) -> bool:

@@ -31,12 +31,22 @@ def avoided_zones(view: View) -> dict[int, tuple[str, ...]]:
     Members that start together share out the free places, so that no choice of the scheduler
     overfills a zone. A member is absent if the spread puts no demand on it.
     """
-    placement = view.placement
-    if not placement.wants_spread:
+    if not view.placement.wants_spread:
         return {}
     placed, unplaced = _future_voters(view)
-    if not unplaced or not placement.has_three_zones:
+    if not unplaced or not view.placement.has_three_zones:
         return {}
+    avoided = _share_out(view, placed, unplaced)
+    voters = roster.voter_ids(view) if view.observed.configuration is not None else []
+    if len(voters) >= view.desired.spec.voters:
+        return avoided
+    # During a scale-up, no place is kept from a voter for a member that may join later.
+    own = _share_out(view, *([e for e in ids if e in voters] for ids in (placed, unplaced)))
+    return {key: zones for key, zones in avoided.items() if key not in voters} | own
+
+
+def _share_out(view: View, placed: list[int], unplaced: list[int]) -> dict[int, tuple[str, ...]]:
+    placement = view.placement
     counts = placement.counts(placed)
     room = Counter(map(placement.zone_of, placement.nodes_for(NEW_MEMBER)))
     places = sorted(

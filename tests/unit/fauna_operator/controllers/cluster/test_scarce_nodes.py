@@ -226,11 +226,15 @@ def test_voter_gets_its_node_back_if_other_pods_fill_the_other_nodes(seed, monke
     assert READY == conditions(env)["Ready"]
 
 
-def test_serving_read_replica_keeps_its_node_if_another_one_seems_free():
-    env = started("abca", "network", replicas=4, scheduling={"zoneSpread": "None"})
-    env.full_nodes = {env.node_of(2)["metadata"]["name"]}
+def test_only_one_read_replica_gives_way_to_a_voter_that_fits_nowhere(monkeypatch):
+    env = started("abcabc", "network", replicas=6, maxVoters=3)
+    feasible = env.feasible
+    monkeypatch.setattr(
+        env, "feasible", lambda pod: [] if pod["metadata"]["name"] == f"{NAME}-2" else feasible(pod)
+    )
 
     lose_pod(env, 2)
     env.settle(SETTLED_S)
 
-    assert [] == env.restarts
+    assert 1 == len(env.learners.keys() - env.alive())
+    assert len(env.restarts) <= 2  # one for the voter's preferred zone, and one for any zone
