@@ -57,7 +57,7 @@ def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed:
     for name in listing.contents:
         if (visible := visible_name(name, remote)) != name:
             remote[visible] = remote.pop(name)
-            click.echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
+            echo(f"{name} is hidden, so it is pulled as {visible}. A push renames it.")
     changed = sorted(name for name in {*local, *remote} if local.get(name) != remote.get(name))
     check_targets(directory, remote, changed)
     losses = [
@@ -120,7 +120,7 @@ def push(
         show_result({"outcome": "staged", **_changes(preview)})
     elif preview.builds or preview.staged_schema == "same":
         database.update(files, preview.version, staged=True)
-        echo("The schema is staged, and will be committed when its indexes are built.")
+        echo("The schema is staged, and will be committed when its builds have finished.")
         staged = _await_push(database, files, preview)
         try:
             _approve(staged, preview, is_confirmed=is_confirmed, fail_on_warnings=fail_on_warnings)

@@ -6,13 +6,13 @@ and the stored steps do not show which of them an export already reflects.
 """
 
 from faunadb.errors import QueryError
-from faunadb.fql.documents.type_conversion import collection_resolver
 from faunadb.fql.importing.records import Record
 from faunadb.fql.migrations.declarations import declare_document
 from faunadb.fql.migrations.errors import MigrationError, SharedFillValue
 from faunadb.fql.migrations.planner import Definition, plan_migration
 from faunadb.fql.migrations.statements import parse_statements
 from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.type_conversion import collection_resolver
 from faunadb.model.field_types import contains
 from faunadb.model.migration_steps import Add, Move, MoveConflicts, Step, apply_steps
 from faunadb.model.schema import CollectionDefinition
@@ -52,7 +52,7 @@ def require_same_shape(
 def _converts(rt: Runtime, before: Definition, after: Definition) -> bool:
     """Return whether `after` has migrations that apply to `before` and change its documents."""
     try:
-        steps = plan_migration(rt, after, before, has_documents=True)
+        steps = plan_migration(rt, after, before, has_documents=True).steps
     except MigrationError:
         return False  # They have already been applied, or `after` is the older definition.
     except SharedFillValue:
