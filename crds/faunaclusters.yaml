@@ -1329,11 +1329,12 @@ spec:
                       targetTime:
                         description: >-
                           Restore to this point in time (RFC 3339), or to the `latest` recoverable
-                          point, by replaying the log archive on top of the backup. Cannot be
-                          combined with `targetIndex`.
+                          point, by replaying the log archive on top of the backup. Put `cluster:`
+                          before a cluster time, such as a document's `ts`. Cannot be combined
+                          with `targetIndex`.
                         type: string
-                        maxLength: 40
-                        pattern: ^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$
+                        maxLength: 48
+                        pattern: ^(latest|(cluster:)?\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$
                       targetIndex:
                         description: >-
                           Restore up to and including this Raft log index by replaying the log

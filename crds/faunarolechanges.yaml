@@ -116,10 +116,11 @@ spec:
                 description: >-
                   For `Failover`: apply no transaction after this time (RFC 3339). The request
                   fails if the standby has already passed it. `latest` applies all. A delayed
-                  standby requires this field.
+                  standby requires this field. Put `cluster:` before a cluster time, such as
+                  a document's `ts`.
                 type: string
-                maxLength: 40
-                pattern: ^(latest|2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d))$
+                maxLength: 48
+                pattern: ^(latest|(cluster:)?2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d))$
               force:
                 description: >-
                   For `Failover`: proceed with the data that the standby has if it has no source,

@@ -8,7 +8,7 @@ from fauna_operator.model.api.cluster.status import cluster_status
 from fauna_operator.model.objects import Manifest, Object
 
 API_VERSION = "fauna.dev/v1beta1"
-TARGET_TIME = r"latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
+TARGET_TIME = r"latest|(cluster:)?\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
 # Spec fields that a new cluster does not inherit.
 NOT_COPIED = (
     "bootstrap",

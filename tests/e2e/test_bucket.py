@@ -134,7 +134,7 @@ def check_listing(env: BackupEnv, terminal: Terminal, backup: Json, times: list[
     assert backup["size"] == size.removesuffix("B")  # A quantity below 1Ki has no unit.
     [latest] = [row for row in rows if "latest" in row]
     assert [name, "latest", f"{backup['clusterID']}/2"] == [latest[0], *latest[3:]]
-    texts = (latest[1], *map(format_target_time, times), latest[2])
+    texts = (latest[1], *(format_target_time(t).removeprefix("cluster:") for t in times), latest[2])
     assert sorted(map(datetime.fromisoformat, texts)) == [*map(datetime.fromisoformat, texts)]
 
 

@@ -8,8 +8,26 @@ PROPERTY = (
     "tests/unit/faunadb/backup/test_recoverability_property.py"
     "::test_what_the_status_lists_can_be_restored"
 )
+CLOCK_TIMES = (
+    "tests/unit/faunadb/backup/test_clock_times.py"
+    "::test_time_from_a_clock_selects_the_state_at_that_time"
+)
 
 MUTATIONS = (
+    Mutation(
+        name="time from a clock is compared with cluster time",
+        file="model/clock_leads.py",
+        old="        return high\n",
+        new="        return wall_us\n",
+        test=CLOCK_TIMES,
+    ),
+    Mutation(
+        name="archive keeps only the latest sample of the clocks",
+        file="backup/archive_format.py",
+        old="with_samples(self.clocks, later.clocks)",
+        new="with_samples((), later.clocks)",
+        test=CLOCK_TIMES,
+    ),
     Mutation(
         name="backup after a gap in the archive counts as replaceable",
         file="backup/monitor/recovery.py",

@@ -29,6 +29,7 @@ import zstandard
 from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.stores.object_store import DAMAGED, REFUSED
 from faunadb.errors import Corrupt, Malformed
+from faunadb.model.clock_leads import Samples, with_samples
 from faunadb.model.times import TIME_US_MAX
 from faunadb.raft.entries import Entry
 from faunadb.raft.records import decode_records, encode_records
@@ -115,6 +116,7 @@ class ReadPointRecord(msgspec.Struct, frozen=True):
     before_gaps: tuple[tuple[int, TimeUs], ...] = ()  # the last `index` and `ts` before each gap
     idle_from: int = 0  # the entries from this one to `index` hold no transaction; 0 if unknown
     sha256: str = ""  # of the record with this field empty; set only in the stored object
+    clocks: Samples = ()  # the leads of the incarnation's cluster time
 
     def complete_until(self, last_index: int) -> int:
         """Return a time up to which the entries through `last_index` hold every write, or 0."""
@@ -131,7 +133,9 @@ class ReadPointRecord(msgspec.Struct, frozen=True):
         A backup before a gap cannot reach `later`, so its window still depends on this point.
         """
         kept = ((self.index, self.ts),) if self.ts and self.index < skipped_index else ()
-        return msgspec.structs.replace(later, before_gaps=(*self.before_gaps, *kept)[-GAPS_MAX:])
+        before_gaps = (*self.before_gaps, *kept)[-GAPS_MAX:]
+        clocks = with_samples(self.clocks, later.clocks)
+        return msgspec.structs.replace(later, before_gaps=before_gaps, clocks=clocks)
 
 
 class ArchiveListing(NamedTuple):

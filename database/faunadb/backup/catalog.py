@@ -27,6 +27,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, partial
+from operator import attrgetter
 from typing import NamedTuple
 
 import msgspec
@@ -69,6 +70,7 @@ from faunadb.backup.stores.object_store import (
 )
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt, UnsupportedFormat
+from faunadb.model.clock_leads import Samples
 
 READERS = 8  # manifests that are read concurrently
 # Segments that are searched for the end of a timeline without a usable backup. If it has other
@@ -114,6 +116,7 @@ class Timeline(msgspec.Struct, frozen=True):
     subfolder: str = ""  # the folder of a copy; "" for the store itself
     first_backup_us: int = 0  # even if that backup is damaged; 0 if no manifest is readable
     read_point_us: int = 0  # the archiver's last read point, whether or not it can be restored
+    clocks: Samples = ()  # empty if the store has no record of the leads of its cluster time
 
     @property
     def folder(self) -> str:
@@ -359,7 +362,16 @@ def _read_timeline(
         last_ts=max([archived_ts, *(each.last_ts for each in backups)]),
         first_backup_us=min((parse_time(each.manifest.created) for each in manifests), default=0),
         read_point_us=point.ts,
+        clocks=clocks_of(point, [each.manifest for each in manifests]),
     )
+
+
+def clocks_of(point: ReadPointRecord, manifests: Iterable[Manifest]) -> Samples:
+    """Return the samples of an archive, extended by those of earlier and later backups."""
+    own = point.clocks
+    taken = (each.clock for each in manifests if each.clock is not msgspec.UNSET)
+    outside = [each for each in taken if not (own and own[0].ts <= each.ts <= own[-1].ts)]
+    return tuple(sorted([*own, *outside], key=attrgetter("ts")))
 
 
 class _SegmentTimes:

@@ -74,6 +74,8 @@ from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import DATA_NAME, BulkReader, Engine
 from faunadb.errors import Corrupt
+from faunadb.model.clock_leads import ClockSample
+from faunadb.node.cluster.clock import CEILING_AHEAD_US
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace import keys
@@ -284,6 +286,11 @@ def _build_manifest(
     created: str,
 ) -> Manifest:
     report = fetched.candidate.report
+    sample = None
+    if (clock := report.get("clock")) and record.standby is None:
+        # After a promotion, the timestamps can be ahead of cluster time too.
+        ts = max(clock["time_us"], report["ts_ceiling"] - CEILING_AHEAD_US)
+        sample = ClockSample(clock["time_us"] - clock["offset_us"], ts)
     return Manifest(
         cluster_id=options.cluster_id,
         incarnation=report["incarnation"],
@@ -298,6 +305,7 @@ def _build_manifest(
         index=fetched.index,
         last_ts=record.last_ts,
         ceiling=record.ceiling,
+        clock=sample or UNSET,
         open_for_clients=record.open_for_clients,
         role=record.role,
         demoted_us=record.demoted_us,

@@ -20,6 +20,7 @@ import msgspec
 
 from faunadb.backup.stores.encryption import encrypted_size
 from faunadb.errors import Corrupt, check_format
+from faunadb.model.clock_leads import ClockSample
 from faunadb.model.role import Role
 
 FORMAT = 5
@@ -87,6 +88,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     index: int
     last_ts: int
     ceiling: int
+    clock: ClockSample | msgspec.UnsetType = msgspec.UNSET  # unset for a standby, or if unknown
     open_for_clients: bool
     role: Role = Role()
     demoted_us: int = 0  # see `StateMetadata.demoted_us`

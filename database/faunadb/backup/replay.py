@@ -17,7 +17,7 @@ after it. An archive that ends earlier may be missing transactions before the ta
 import datetime as dt
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
@@ -47,6 +47,7 @@ from faunadb.backup.stores.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.stores.object_store import ObjectArchived, ObjectMissing, ObjectStore
 from faunadb.backup.work import Work
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
+from faunadb.model.clock_leads import CLUSTER_TIME
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     FORMAT_VERSION,
@@ -82,10 +83,14 @@ Observer = Callable[[Sequence[Transaction]], None]
 
 @dataclass(frozen=True)
 class Target:
-    """A restore target: a log index, a time in microseconds, or neither for the backup alone."""
+    """A restore target: a log index, a time in microseconds, or neither for the backup alone.
+
+    A time `is_from_clock` until `restore_point.py` has converted it to cluster time.
+    """
 
     index: int | None = None
     ts_us: int | None = None
+    is_from_clock: bool = field(default=False, repr=False)
 
     def __str__(self) -> str:
         if self.index is not None:
@@ -101,6 +106,11 @@ class Target:
         """
         kind, _, number = text.partition(" ")
         return cls(int(number) if kind == "index" else None, int(number) if kind == "ts" else None)
+
+    @classmethod
+    def at(cls, text: str) -> Target:
+        """Parse a time from a clock, or a cluster time after its prefix. Raises ValueError."""
+        return cls(None, parse_time(text.removeprefix(CLUSTER_TIME)), CLUSTER_TIME not in text)
 
 
 @dataclass(frozen=True)
@@ -133,8 +143,9 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
 
     Raises `TargetUnreachable`, `Corrupt` or `StoreFailed`.
     """
+    assert not target.is_from_clock, "the target must be converted to cluster time first"
     _check_not_before(manifest, target)
-    folder = _archive_of(manifest)
+    folder = archive_of(manifest)
     point = authentic_read_point(objects, folder)  # first, so that the listing has its entries
     listing = parse_listing(_keys(objects, folder))
     path: list[Segment] = []
@@ -149,7 +160,7 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
 
 def available_segments(objects: ObjectStore, manifest: Manifest) -> list[Segment]:
     """Return the segments from a backup to the first gap or recorded damage."""
-    listing = parse_listing(_keys(objects, _archive_of(manifest)))
+    listing = parse_listing(_keys(objects, archive_of(manifest)))
     return segments_covering(listing, manifest.index, None)
 
 
@@ -372,7 +383,8 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
         except Corrupt as error:
             error.detail += (
                 f"; the last time that backup {plan.manifest.backup_id} can restore is"
-                f" {format_micros(last_ts)}: pass it as --target-time (targetTime in a manifest)"
+                f" {format_micros(last_ts)}: pass it as --target-time (targetTime in a manifest),"
+                f" with {CLUSTER_TIME} in front"
             )
             raise
         progress.advance(sum(len(entry.raw) for entry in block))
@@ -470,7 +482,8 @@ def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
     return highest
 
 
-def _archive_of(manifest: Manifest) -> str:
+def archive_of(manifest: Manifest) -> str:
+    """Return the folder of the archive that continues a backup."""
     incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
     return archive_folder(manifest.cluster_id, incarnation)
 

@@ -6,6 +6,7 @@ requested. If the request is ambiguous or out of reach, the error lists what the
 - "latest" is the end of the newest timeline. An abandoned timeline is never used in its place.
 - "latest" leaves out writes that the store shows only if the query allows data loss.
 - A time selects the timeline that was current at that time, even if it was abandoned later.
+- A time from a clock is converted to that timeline's cluster time (`model/clock_leads.py`).
 - Among backups that reach the same point, a verified one is preferred, and then the newest.
 """
 
@@ -16,6 +17,7 @@ from faunadb.backup.archive_format import TargetUnreachable, describe_refused
 from faunadb.backup.catalog import Backup, Catalog, Timeline, began_us
 from faunadb.backup.manifest import LOG, Manifest
 from faunadb.backup.replay import LATER_TIME_ADVICE, Target, parse_time
+from faunadb.model.clock_leads import AmbiguousTime, Samples, cluster_time, timestamp_range
 from faunadb.model.times import format_micros
 
 # Transaction times run ahead of the clock for a while after a restore. A timeline counts as
@@ -58,8 +60,7 @@ def select(catalog: Catalog, query: RestoreQuery, now_us: int = 0) -> RestorePoi
     """
     timelines = _matching_timelines(catalog, query)
     if query.target.ts_us is not None:
-        backup, target = _at_time(catalog, timelines, query, query.target.ts_us)
-        warnings = _clock_warnings(timelines, backup, query.target.ts_us)
+        backup, target, warnings = _at_given_time(catalog, timelines, query, query.target.ts_us)
     elif query.target.index is None and not query.replays:
         backup, target, warnings = _in_newest(timelines, query)[0], Target(), []
     else:
@@ -90,12 +91,25 @@ def backup_for_latest(backups: Sequence[Backup]) -> Backup:
     return max(backups, key=lambda each: (each.last_index, _preference(each)))
 
 
-def clock_warnings(manifests: Sequence[Manifest], ts_us: int) -> list[str]:
-    """Return a warning if a wall-clock time may select an older state of these backups."""
+def converted(clocks: Samples, wall_us: int) -> int:
+    """Return the cluster time at a time from a clock. Raises `TargetUnreachable`."""
+    try:
+        return cluster_time(clocks, wall_us)
+    except AmbiguousTime as error:
+        raise TargetUnreachable(
+            "ambiguous_time", str(error), is_transient=error.is_transient
+        ) from None
+
+
+def clock_warnings(manifests: Sequence[Manifest], wall_us: int, ts_us: int) -> list[str]:
+    """Return a warning if a time from a clock was converted, or may lie in an unrecorded lead."""
+    if ts_us != wall_us:
+        wall, ts = format_micros(wall_us), format_micros(ts_us)
+        return [f"cluster time was ahead when the clocks showed {wall}, so the target is {ts}"]
     followed_restore = any(
         ts_us < parse_time(each.created) + CLOCK_LEAD_DURATION_US
         for each in manifests
-        if each.incarnation > 1 and not each.open_for_clients
+        if each.incarnation > 1 and not each.open_for_clients and not each.clock
     )
     text = (
         "the target is soon after an earlier restore, when cluster time may have been ahead of the"
@@ -254,6 +268,24 @@ def _check_consent(catalog: Catalog, newest: Timeline, backup: Backup, query: Re
         )
 
 
+def _at_given_time(
+    catalog: Catalog, timelines: Sequence[Timeline], query: RestoreQuery, given_us: int
+) -> tuple[Backup, Target, list[str]]:
+    if not query.target.is_from_clock:
+        return *_at_time(catalog, timelines, query, given_us), []
+    began = [each for each in timelines if each.clocks and each.clocks[0].wall_us <= given_us]
+    ahead = [each for each in began if timestamp_range(each.clocks, given_us)]
+    # The timestamps of an abandoned timeline extend beyond the time at which the next one began.
+    ended = [t for t in ahead if t is not began[-1] and t.clocks[-1].wall_us <= given_us]
+    ts_us = given_us
+    if current := [each for each in ahead if each not in ended]:
+        ts_us, timelines = converted(current[-1].clocks, given_us), began
+    timelines = [each for each in timelines if each not in ended]
+    backup, target = _at_time(catalog, timelines, query, ts_us)
+    timeline = next(each for each in timelines if backup in each.backups)
+    return backup, target, clock_warnings([b.manifest for b in timeline.backups], given_us, ts_us)
+
+
 def _at_time(
     catalog: Catalog, timelines: Sequence[Timeline], query: RestoreQuery, ts_us: int
 ) -> tuple[Backup, Target]:
@@ -272,7 +304,7 @@ def _at_time(
         raise _concurrent((owners[0], concurrent[0]))
     best = max((each for owner, each in reaching if owner is owners[0]), key=_preference)
     if ts_us <= best.last_ts:
-        return best, query.target
+        return best, Target(ts_us=ts_us)
     # A refused segment adds nothing to the window, although `last_index` includes it.
     return best, Target(ts_us=best.last_ts) if best.refusal else Target(index=best.last_index)
 
@@ -305,11 +337,6 @@ def _unreachable_time(
     ]
     detail = "; ".join(filter(None, facts))
     return TargetUnreachable("not_recoverable", detail, is_transient=may_arrive)
-
-
-def _clock_warnings(timelines: Sequence[Timeline], backup: Backup, ts_us: int) -> list[str]:
-    timeline = next(each for each in timelines if backup in each.backups)
-    return clock_warnings([each.manifest for each in timeline.backups], ts_us)
 
 
 def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Backup) -> list[str]:

@@ -20,6 +20,7 @@ import click
 from faunadb.cli.groups import Group, examples
 from faunadb.cli.options import Duration, admin_tls_option
 from faunadb.cli.output import echo, json_only_option
+from faunadb.model.clock_leads import CLUSTER_TIME
 from faunadb.model.role import LEASE_S_MAX, LEASE_S_MIN
 from faunadb.model.times import format_micros
 from faunadb.net.tls import client_context, sibling_address
@@ -139,6 +140,10 @@ def role_conditions(command: Any) -> Any:
 def _role_request(path: str, options: dict[str, Any]) -> Callable[..., Any]:
     """Return a function that sends the options of a command as a request to `path`."""
     connection = {name: options.pop(name) for name in ("endpoint", "tls_dir", "server_name")}
+    if options.get("target_ts", "").startswith(CLUSTER_TIME):
+        options |= {"target_ts": options["target_ts"][len(CLUSTER_TIME) :], "is_cluster_time": True}
+        if not options["target_ts"]:
+            raise click.UsageError(f"--target-time needs a time after {CLUSTER_TIME}")
     for name in options.keys() & {"not_after", "target_ts"}:
         try:
             options[name] = parse_time(options[name]) if options[name] else 0
@@ -195,7 +200,8 @@ def demote(**options: Any) -> None:
     "target_ts",
     default="",
     metavar="RFC3339",
-    help="Leave out the transactions after this time, which a delayed standby has not applied.",
+    help="Leave out the transactions after this time, which a delayed standby has not applied. "
+    "Put cluster: before a cluster time, such as a document's ts.",
 )
 @click.option(
     "--force",

@@ -39,7 +39,8 @@ point_options = option_group(
         "--target-time",
         default="",
         metavar="TIME|latest",
-        help="Replay the archived log up to this time, such as 2026-11-22T10:00:00Z.",
+        help="Replay the archived log up to this time, such as 2026-11-22T10:00:00Z. Put "
+        "cluster: before a cluster time, such as a document's ts.",
     ),
     click.option("--target-index", default=0, help="Replay the archived log up to this index."),
     store_options,

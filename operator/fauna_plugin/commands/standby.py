@@ -131,7 +131,8 @@ def demote(kubectl: Kubectl, name: str, timeout_s: int, *, force: bool, no_wait:
     default="",
     metavar="TIME",
     help="Apply no transaction after this time, such as 2026-11-22T10:00:00Z. A delayed standby "
-    "requires a time, or latest to apply all.",
+    "requires a time, or latest to apply all. Put cluster: before a cluster time, such as a "
+    "document's ts.",
 )
 @click.option(
     "--force",

@@ -103,4 +103,5 @@ class Restores:
 
 def format_target_time(micros: int) -> str:
     """Format a transaction time (microseconds since 1970) for `source.targetTime`."""
-    return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=micros)).isoformat()
+    time = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=micros)
+    return f"cluster:{time.isoformat()}"

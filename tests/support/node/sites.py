@@ -246,12 +246,13 @@ class _Logs:
         return LogBatch(INCARNATION, len(log), log[start - 1 :])
 
     async def read_point(self, _address: str) -> ReadPointReport:
+        clocks = self._site.admin.clock_samples(self._site.leader.member)
         points = asyncio.Queue[ReadPoint]()
         leadership = self._site.leader.member.leadership
         leadership.read_point(ReadPointRequest(0, 1, 0), points.put_nowait)
         if not (point := await points.get()).ts:
             raise MemberFailed("no read point was confirmed")
-        return ReadPointReport(*INCARNATION, point.index, point.ts)
+        return ReadPointReport(*INCARNATION, point.index, point.ts, clocks)
 
 
 def served(host: Host, request: Query) -> Any:

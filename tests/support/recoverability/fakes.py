@@ -1,11 +1,14 @@
 """The simulated surroundings of the backup code: a clock, an object store and the members."""
 
 import asyncio
+import os
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import pytest
 from msgspec.structs import replace
 
 from faunadb.backup.archive_format import Incarnation
@@ -55,6 +58,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def run_in_executor(self, _executor: Any, func: Callable[..., Any], *args: Any) -> Any:  # type: ignore[override]
         return asyncio.sleep(0, func(*args))
+
+
+def virtual_time(monkeypatch: pytest.MonkeyPatch) -> VirtualLoop:
+    """Return a loop whose time all clocks show. Nothing sleeps or waits for a disk."""
+    loop = VirtualLoop()
+    monkeypatch.setattr(time, "monotonic", loop.time)
+    monkeypatch.setattr(time, "time", lambda: loop.now_us() / 1e6)
+    monkeypatch.setattr(time, "time_ns", lambda: loop.now_us() * 1000)
+    for module, name in ((time, "sleep"), (os, "fsync"), (os, "fdatasync")):
+        monkeypatch.setattr(module, name, lambda _: None)
+    return loop
 
 
 @dataclass

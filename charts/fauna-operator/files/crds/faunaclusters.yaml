@@ -353,8 +353,8 @@ spec:
                   nodeAntiAffinity:
                     description: >-
                       `Required` never places two members on one node. `Preferred` allows it
-                      when there are too few nodes. With `Required`, keep one spare node so
-                      that a failed member can be replaced.
+                      when there are too few nodes. With `Required`, a replacement needs one
+                      more node, which a node autoscaler can add.
                     type: string
                     enum:
                     - Required
@@ -364,7 +364,9 @@ spec:
                     description: >-
                       Whether the voters must, should or need not be spread so that no zone
                       holds a majority of them. If three zones exist but only a full one has
-                      room for a new voter, `Required` waits, and `Preferred` uses that zone.
+                      room for a new voter, `Required` waits. `Preferred` uses that zone: within
+                      seconds for a repair, and otherwise after five minutes, in which a node
+                      autoscaler can add a node.
                     type: string
                     enum:
                     - Required
@@ -970,7 +972,8 @@ spec:
                       immediate:
                         description: >-
                           Skip `publishPeriod` in a requested rotation, as after a leak of the
-                          CA's key. Clients fail until they load the new CA. Automatic rotations
+                          CA's key. Such a request also replaces a CA whose Secret is missing
+                          or damaged. Clients fail until they load the new CA. Automatic rotations
                           ignore this field.
                         type: boolean
                         default: false
@@ -1150,8 +1153,8 @@ spec:
                           Replace a member whose node is cordoned or is being drained by an
                           autoscaler, if the member has a local volume or is the only voter.
                           The new member joins first. This requires `selfHealing.enabled`, a
-                          healthy cluster and an eligible node. If false, the operator only
-                          reports the member.
+                          healthy cluster, and a free node or a node autoscaler. If false, the
+                          operator only reports the member.
                         type: boolean
                         default: false
                     default: {}
@@ -1326,11 +1329,12 @@ spec:
                       targetTime:
                         description: >-
                           Restore to this point in time (RFC 3339), or to the `latest` recoverable
-                          point, by replaying the log archive on top of the backup. Cannot be
-                          combined with `targetIndex`.
+                          point, by replaying the log archive on top of the backup. Put `cluster:`
+                          before a cluster time, such as a document's `ts`. Cannot be combined
+                          with `targetIndex`.
                         type: string
-                        maxLength: 40
-                        pattern: ^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$
+                        maxLength: 48
+                        pattern: ^(latest|(cluster:)?\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$
                       targetIndex:
                         description: >-
                           Restore up to and including this Raft log index by replaying the log

@@ -293,8 +293,10 @@ class Archiver:
         """Record the last read point once the archive has reached it, and request the next."""
         if self._point is not None and self._point.index <= self._complete_index:
             index = self._status.archived_index
-            ts = self._point.ts
-            record = ReadPointRecord(index, ts, self._cluster, idle_from=self._idle_from)
+            ts, clocks = self._point.ts, self._point.clocks
+            record = ReadPointRecord(
+                index, ts, self._cluster, idle_from=self._idle_from, clocks=clocks
+            )
             record = self._recorded_point.followed_by(record, self._skipped_index)
             self._point = None
             key = f"{self._folder}/{READ_POINT}"

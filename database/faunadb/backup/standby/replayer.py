@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from faunadb.backup.archive.archiver import LogEvent
 from faunadb.backup.archive_format import ArchiveListing, segments_covering
-from faunadb.backup.catalog import Catalog, Timeline, read_catalog
+from faunadb.backup.catalog import Catalog, Timeline, clocks_of, read_catalog
 from faunadb.backup.encrypted_store import store_health
 from faunadb.backup.member_client import MemberFailed
 from faunadb.backup.role_records import UNREADABLE, recorded_role
@@ -38,6 +38,7 @@ from faunadb.backup.standby.source import (
 )
 from faunadb.backup.stores.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt
+from faunadb.model.clock_leads import AmbiguousTime, Samples, cluster_time
 from faunadb.model.codec import (
     Promote,
     Replay,
@@ -100,6 +101,7 @@ class Replayer:
         self._leader: ReplayResponse | None = None  # as of the pass in progress
         self._status = ReplayRequest(ReplayReport("waiting_for_source", "Reading the store."))
         self._source_fencing: Fencing | None = None  # as of the last pass for a failover
+        self._source_clocks: Samples = ()
         self._store_busy_since_s = math.inf
         self._wake = asyncio.Event()
 
@@ -253,7 +255,7 @@ class Replayer:
 
     def _has_later_backup(self) -> bool:
         followed = self._followed()
-        until_us = self._limit_us(None) if self._delay_s else 0
+        until_us = self._due_us() if self._delay_s else 0
         backups = seed_backups(followed, until_us) if followed else ()
         return any(b.manifest.index > self._standby.index and not b.limit for b in backups)
 
@@ -290,19 +292,24 @@ class Replayer:
         assert self._leader.standby is not None
         return self._leader.standby
 
-    def _limit_us(self, promotion: PromoteRequest | None) -> int:
-        """Return the time of the latest transaction that is due."""
+    def _due_us(self) -> int:
+        """Return the latest timestamp that is due. A lead of the source prolongs the delay."""
         assert self._leader is not None
-        if promotion is not None:
-            return promotion.target_ts or TIME_US_MAX
         return self._leader.now_us - self._delay_s * 1_000_000 if self._delay_s else TIME_US_MAX
 
     async def _replay_archive(self, promotion: PromoteRequest | None) -> str:
         """Apply the entries that are due. Return what the promotion still lacks, or ""."""
         listing, point = await self._in_store(self._reader.listing, self._standby.index)
         await self._in_store(self._reader.check_overlaps, listing)
-        until_us = self._limit_us(promotion)
+        backups = followed.backups if (followed := self._followed()) else ()
+        clocks = self._source_clocks = clocks_of(point, [each.manifest for each in backups])
         target_us = promotion.target_ts if promotion else 0
+        if promotion and not promotion.is_cluster_time:
+            try:
+                target_us = cluster_time(clocks, target_us)
+            except AmbiguousTime as error:
+                return f"The target is ambiguous: {error}."
+        until_us = (target_us or TIME_US_MAX) if promotion else self._due_us()
         if not await self._replay_segments(listing, until_us, splits=bool(target_us)):
             return ""
         await self._in_store(self._reader.check_end, listing, point, self._standby.index)
@@ -371,8 +378,9 @@ class Replayer:
         report = replace(self._status.report, delay_s=self._delay_s, store_retries=retries)
         if time.monotonic() - self._store_busy_since_s > STORE_SILENT_S:
             message = f"The object store has not responded for over {STORE_SILENT_S:g} s."
-            return ReplayRequest(replace(report, state="store_unavailable", message=message))
-        return replace(self._status, report=report)
+            report = replace(report, state="store_unavailable", message=message)
+            return ReplayRequest(report, source_clocks=self._source_clocks)
+        return replace(self._status, report=report, source_clocks=self._source_clocks)
 
     async def _report_periodically(self) -> None:
         while True:

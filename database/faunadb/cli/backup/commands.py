@@ -146,7 +146,7 @@ _target_options = option_group(
         "--target-time",
         metavar="RFC3339|latest",
         help="Replay the log archive up to the last transaction at or before this time, or as far "
-        "as possible.",
+        "as possible. Put cluster: before a cluster time, such as a document's ts.",
     ),
     click.option(
         "--accept-data-loss",

@@ -18,11 +18,12 @@ from faunadb.backup.role_records import recorded_role
 from faunadb.backup.stores.object_store import Subfolder
 from faunadb.cli.backup.find_cluster import role_of_name
 from faunadb.cli.backup.runner import require_manifest, run_command
-from faunadb.cli.backup.selection import restore_query, select_point, source_fields
+from faunadb.cli.backup.selection import point_after, restore_query, select_point, source_fields
 from faunadb.cli.backup.settings import RestoreSettings, Values, parse_settings
 from faunadb.cli.results import DryRunResult, RestoredResult
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.model.clock_leads import CLUSTER_TIME
 from faunadb.model.role import Role, newest
 
 
@@ -49,6 +50,8 @@ def _restore_options(
     fields = {}
     subfolder = ""
     query_text = "" if query is None else json.dumps(query, default=str)
+    if options.target.ts_us and not options.target.is_from_clock:
+        query_text += CLUSTER_TIME
     if query is None:
         source = options.from_cluster_id, options.backup_id, str(options.target)
     elif earlier is not None and earlier.query == query_text:
@@ -96,6 +99,8 @@ def _restore(context: BackupContext, options: RestoreSettings) -> RestoredResult
         ids = restore_options.from_cluster_id, restore_options.backup_id
         manifest = require_manifest(objects, *ids, options.manifest_sha256)
         target = replay.Target.parse(restore_options.target)
+        if restore_query(options) is None:
+            target = point_after(objects, manifest, options.target).target
         plan = replay.make_plan(objects, manifest, target)
         expired = count_expired(manifest, target)
         base = expired.observe(verify.base_pairs(objects, manifest, context.progress))

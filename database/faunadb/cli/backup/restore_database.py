@@ -226,12 +226,17 @@ def _is_same_point(
 ) -> bool:
     requested = options.target
     recorded = replay.Target.parse(origin.target)
-    if requested in (replay.Target(), recorded):
+    if str(requested) in ("", origin.target):
         return True
-    if recorded.index is None or (requested.ts_us or 0) < origin.txn_ts:
+    ts_us = requested.ts_us or 0
+    if requested.is_from_clock:
+        with suppress(TargetUnreachable):
+            point = select_listed(context, options)
+            ts_us = point.target.ts_us or max(ts_us, origin.txn_ts)
+    if (recorded.index is None and ts_us == requested.ts_us) or ts_us < origin.txn_ts:
         return False
-    # A time after the last transaction of the store is recorded as a log index. Only the log shows
-    # whether another transaction precedes the requested time.
+    # A time is recorded as a log index if it is after the last transaction of the store, and
+    # otherwise in cluster time. Only the log shows whether another transaction precedes it.
     with _requested_copy(context, options) as (_, copy):
         return describe(copy.reader).last_ts == origin.txn_ts
 

@@ -10,16 +10,23 @@ from typing import Any
 
 from faunadb.backup import manifest, replay, verify
 from faunadb.backup.archive_format import TargetUnreachable
-from faunadb.backup.catalog import Catalog, read_catalog
+from faunadb.backup.catalog import Catalog, clocks_of, read_catalog
 from faunadb.backup.create import BackupContext
 from faunadb.backup.parts import Pair
-from faunadb.backup.restore_point import RestorePoint, RestoreQuery, clock_warnings, select
+from faunadb.backup.restore_point import (
+    RestorePoint,
+    RestoreQuery,
+    clock_warnings,
+    converted,
+    select,
+)
 from faunadb.backup.standby.source import seed_catalog
 from faunadb.backup.stores.encryption import Refused
-from faunadb.backup.stores.object_store import ObjectArchived, Subfolder, record_damage
+from faunadb.backup.stores.object_store import ObjectArchived, ObjectStore, Subfolder, record_damage
 from faunadb.cli.backup.runner import require_manifest
 from faunadb.cli.backup.settings import LATEST, PointSettings
 from faunadb.errors import Corrupt
+from faunadb.model.clock_leads import timestamp_range
 from faunadb.server.process.exit_codes import fail
 
 # Returns the `on_documents` of `verify.read_back` for each point that is tried.
@@ -84,9 +91,23 @@ def _named_point(context: BackupContext, options: PointSettings) -> RestorePoint
         advice = "restore another one, or recover it with faunadb backup keep"
         why = f"backup {ids[1]} has expired and will be deleted; {advice}"
         fail(1, "no_backup", why, is_permanent=True)
-    ts_us = options.target.ts_us
-    warnings = clock_warnings([found], ts_us) if ts_us else []
-    return RestorePoint(found, options.target, tuple(warnings))
+    return point_after(context.objects, found, options.target)
+
+
+def point_after(
+    objects: ObjectStore, backup: manifest.Manifest, target: replay.Target
+) -> RestorePoint:
+    """Return the point that a target means for one backup. Raises `TargetUnreachable`."""
+    if target.ts_us is None or not target.is_from_clock:
+        return RestorePoint(backup, target)
+    clocks = clocks_of(replay.authentic_read_point(objects, replay.archive_of(backup)), [backup])
+    if timestamp_range(clocks, target.ts_us):  # The other backups may have closer samples.
+        timelines = read_catalog(objects, backup.cluster_id).timelines
+        own = backup.incarnation, backup.incarnation_salt
+        clocks = next((each.clocks for each in timelines if each.incarnation == own), clocks)
+    ts_us = converted(clocks, target.ts_us)
+    warnings = clock_warnings([backup], target.ts_us, ts_us)
+    return RestorePoint(backup, replay.Target(ts_us=ts_us), tuple(warnings))
 
 
 def select_readable(

@@ -159,11 +159,11 @@ class PointSettings(ClusterSettings):
             raise ValueError("--delay requires --standby")
         if self.backup_id:
             check_backup_id(self.backup_id)
-        _target_us(self.target_time)
+        _target(self.target_index, self.target_time)
 
     @property
     def target(self) -> Target:
-        return Target(self.target_index, _target_us(self.target_time))
+        return _target(self.target_index, self.target_time)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -252,8 +252,8 @@ def parse_settings[Settings](kind: type[Settings], values: Values) -> Settings:
         fail(USAGE, "usage", str(error))
 
 
-def _target_us(text: str | None) -> int | None:
-    return None if text is None or text == LATEST else parse_time(text)
+def _target(index: int | None, time: str | None) -> Target:
+    return Target(index) if time is None or time == LATEST else Target.at(time)
 
 
 def _optional_time_us(text: str | None) -> int | None:

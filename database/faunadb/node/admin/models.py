@@ -18,6 +18,7 @@ from typing import Literal
 
 import msgspec
 
+from faunadb.model.clock_leads import Samples
 from faunadb.model.codec import Standby
 from faunadb.model.fencing import Record
 from faunadb.model.role import LEASE_S_MIN, Fencing, Label, LeaseS, Operation, Role, TimeUs
@@ -500,6 +501,7 @@ class PromoteRequest(RoleRequest, frozen=True, forbid_unknown_fields=True):
     - `accept_data_loss` is the consent to do without a token. A demoted cluster first applies the
       archive of its successor, and refuses the request if the store shows none.
     - `target_ts` is the time of the last transaction to keep, or 0 for all. It excludes `token`.
+      It is a time from a clock, unless `is_cluster_time` is set.
     - `undo_demotion` resumes the writes after the cluster's own demotion, instead of these three.
       It is refused if the source's store has a later history, which `force` does not check.
     - `force` promotes although the store is unreachable, the replay has stopped, or no replayer has
@@ -514,6 +516,7 @@ class PromoteRequest(RoleRequest, frozen=True, forbid_unknown_fields=True):
     undo_demotion: bool = False
     force: bool = False
     prepare: bool = False
+    is_cluster_time: bool | msgspec.UnsetType = msgspec.UNSET  # Older replayers reject the field.
 
     @property
     def operation(self) -> Operation:
@@ -569,6 +572,7 @@ class ReplayRequest(msgspec.Struct, frozen=True):
     `promotion_id` is the `PendingPromotion` for which it has made a whole pass over the archive.
     `is_complete` means that this pass has left nothing out. `source_fencing` is that of the
     source's latest role record if it is a primary, which may be newer than the replayed entries.
+    `source_clocks` is the record of the source's cluster time.
     """
 
     report: ReplayReport
@@ -577,6 +581,7 @@ class ReplayRequest(msgspec.Struct, frozen=True):
     source_fencing: Fencing | None = None
     after: Standby | None = None
     payload: bytes = b""
+    source_clocks: Samples = ()
 
 
 class ReplayResponse(msgspec.Struct, frozen=True):
@@ -586,17 +591,21 @@ class ReplayResponse(msgspec.Struct, frozen=True):
     last_ts: int
     state_hash: bytes
     feature_level: int
-    now_us: int
+    now_us: int  # the earlier of cluster time and the wall clocks
     promotion: PendingPromotion | None
 
 
 class ReadPointReport(msgspec.Struct, frozen=True):
-    """A guarantee that no transaction after the entry `index` has a time up to `ts`."""
+    """A guarantee that no transaction after the entry `index` has a time up to `ts`.
+
+    `clocks` relates the timestamps to the wall clocks. A standby reports its source's samples.
+    """
 
     incarnation: int
     incarnation_salt: str
     index: int
     ts: int
+    clocks: Samples = ()
 
 
 AdminErrorCode = Literal[

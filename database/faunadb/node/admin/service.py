@@ -300,6 +300,7 @@ class MemberAdmin:
     async def read_point(self) -> ReadPointReport:
         """Issue one read timestamp (safety rules 8 and 9). This may append a ceiling entry."""
         node, member = self._require_leader()
+        clocks = self.standby.clock_samples(member)  # first, so that the point covers them
         points: asyncio.Queue[ReadPoint] = asyncio.Queue(1)
         node.act(lambda: member.leadership.read_point(ReadPointRequest(0, 1, 0), points.put_nowait))
         try:
@@ -310,7 +311,7 @@ class MemberAdmin:
             raise AdminError("unavailable", "the leader could not confirm a read point; retry")
         identity = member.identity
         salt = identity.incarnation_salt.hex()
-        return ReadPointReport(identity.incarnation, salt, point.index, point.ts)
+        return ReadPointReport(identity.incarnation, salt, point.index, point.ts, clocks)
 
     async def load(self, body: bytes, actor: Actor, source: str) -> bytes:
         """Carry out an encoded step of a load, and return its `LoadResponse` in JSON."""

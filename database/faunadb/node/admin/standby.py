@@ -21,6 +21,7 @@ from time import monotonic
 import msgspec
 
 from faunadb.errors import Malformed
+from faunadb.model.clock_leads import AmbiguousTime, ClockSample, Samples, cluster_time
 from faunadb.model.codec import Replay, SetRole, Standby, decode_payload
 from faunadb.model.role import Tenure, newest
 from faunadb.model.times import format_micros
@@ -168,14 +169,30 @@ class StandbyAdmin:
             replay = await asyncio.to_thread(_decode_replay, request.payload, request.after)
             await _commit(node, request.after, replay, len(request.payload))
         record = member.state.record
+        now_us = member.callers.now_us()
         return ReplayResponse(
             record.standby,
             record.last_ts,
             record.state_hash,
             record.feature_level,
-            member.callers.now_us(),
+            min(now_us, member.cluster_clock.latest_us() or now_us),
             self._pending(),
         )
+
+    def clock_samples(self, member: Member) -> Samples:
+        """Return the samples to archive with a read point. A standby has its source's times."""
+        if (standby := member.state.record.standby) is not None:
+            return tuple(each for each in self._source_clocks if each.ts <= standby.read_ts)
+        leader, wall_us = member.leadership.leader, member.cluster_clock.latest_us()
+        if leader is None or wall_us is None:
+            return ()
+        # After a stall, the reported clocks look late, which must not count as a lead.
+        return (ClockSample(max(wall_us, member.clock.wall_us()), leader.timestamps.time_us),)
+
+    @property
+    def _source_clocks(self) -> Samples:
+        """The record of the source's cluster time, as the replayer last reported it."""
+        return self._replayer.source_clocks if self._replayer else ()
 
     def _pending(self) -> PendingPromotion | None:
         return self._promotion if monotonic() < self._repeated_s + REQUEST_LIFETIME_S else None
@@ -196,7 +213,7 @@ class StandbyAdmin:
         promotion = self._renew(request)
         silent_s = monotonic() - max(self._reported_s, self._requested_s)
         replayer = self._replayer if monotonic() - self._reported_s < REPLAYER_SILENT_S else None
-        if refusal := _refusal(promotion, record, replayer):
+        if refusal := _refusal(promotion, record, replayer, self._source_clocks):
             self._promotion = None
             raise AdminError("promotion_refused", refusal)
         return promotion_obstacle(promotion, record, replayer, silent_s)
@@ -300,7 +317,10 @@ def promotion_report(record: StateMetadata) -> PromotionReport | None:
 
 
 def _refusal(
-    promotion: PendingPromotion, record: StateMetadata, replayer: ReplayRequest | None
+    promotion: PendingPromotion,
+    record: StateMetadata,
+    replayer: ReplayRequest | None,
+    clocks: Samples,
 ) -> str:
     """Return why waiting will not make a standby's promotion possible, or ""."""
     request = promotion.request
@@ -311,7 +331,7 @@ def _refusal(
         return _undo_refusal(request, record, is_succeeded=state == "diverged")
     if request.token:
         return _token_refusal(request, record)
-    if refusal := _failover_refusal(request, record):
+    if refusal := _failover_refusal(request, record, clocks):
         return refusal
     if _ends_with_own_demotion(record) and state == "waiting_for_source":
         return f"The source's store shows no promotion after this cluster's demotion. {_USE_UNDO}"
@@ -354,16 +374,20 @@ def _token_refusal(request: PromoteRequest, record: StateMetadata) -> str:
     return ""
 
 
-def _failover_refusal(request: PromoteRequest, record: StateMetadata) -> str:
+def _failover_refusal(request: PromoteRequest, record: StateMetadata, clocks: Samples) -> str:
     if not request.accept_data_loss:
         return (
             "another cluster may still be accepting writes, which this one would never receive; "
             "demote it and pass its token, or make sure that it has stopped and accept data loss"
         )
-    if 0 < request.target_ts < record.last_ts:
+    try:
+        target_ts = cluster_time(() if request.is_cluster_time else clocks, request.target_ts)
+    except AmbiguousTime as error:
+        return "" if error.is_transient and not request.force else str(error)
+    if 0 < target_ts < record.last_ts:
         return (
             f"this cluster already has a transaction at {format_micros(record.last_ts)}, after the "
-            f"target time {format_micros(request.target_ts)}; restore a backup to that time instead"
+            f"target time {format_micros(target_ts)}; restore a backup to that time instead"
         )
     return ""
 

@@ -19,10 +19,10 @@ from typing import Self
 import msgspec
 from msgspec.structs import replace
 
+from faunadb.model.clock_leads import JUMP_HOLD_US, SLEW_DIVISOR
+
 STEP_MAX_US = 10_000_000
-JUMP_HOLD_US = 600_000_000
 ALLOWANCE_DIVISOR = 100  # the allowance refills at 1% of elapsed time, 20 times NTP's largest slew
-SLEW_DIVISOR = 20
 
 
 class SteadyTime(msgspec.Struct, frozen=True, array_like=True):

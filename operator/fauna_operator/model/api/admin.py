@@ -61,3 +61,4 @@ class PromoteRequest(RoleRequest):
     accept_data_loss: bool
     undo_demotion: bool
     target_ts: int
+    is_cluster_time: NotRequired[bool]

@@ -47,8 +47,8 @@ BackupId = Annotated[str, Length(min=1, max=100), Pattern("^[A-Za-z0-9][-A-Za-z0
 Sha256 = Annotated[str, Length(max=64), Pattern("^[0-9a-f]{64}$")]
 TargetTime = Annotated[
     str,
-    Length(max=40),
-    Pattern(r"^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$"),
+    Length(max=48),
+    Pattern(r"^(latest|(cluster:)?\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$"),
 ]
 
 

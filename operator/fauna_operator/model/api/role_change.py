@@ -88,14 +88,16 @@ class RoleChangeSpec(msgspec.Struct, frozen=True, rename="camel"):
 
     target_time: Annotated[
         str,
-        Length(max=40),
+        Length(max=48),
         Pattern(
-            r"^(latest|2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d))$"
+            r"^(latest|(cluster:)?2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?"
+            r"(Z|[+-]([01]\d|2[0-3]):[0-5]\d))$"
         ),
         OPTIONAL,
     ] = ""
     """For `Failover`: apply no transaction after this time (RFC 3339). The request fails if the
-    standby has already passed it. `latest` applies all. A delayed standby requires this field."""
+    standby has already passed it. `latest` applies all. A delayed standby requires this field.
+    Put `cluster:` before a cluster time, such as a document's `ts`."""
 
     force: bool = False
     """For `Failover`: proceed with the data that the standby has if it has no source, or cannot

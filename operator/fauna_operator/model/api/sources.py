@@ -86,7 +86,8 @@ class BackupSource(ClusterSource, frozen=True, rename="camel", omit_defaults=Tru
 
     target_time: Annotated[TargetTime, OPTIONAL] = ""
     """Restore to this point in time (RFC 3339), or to the `latest` recoverable point, by replaying
-    the log archive on top of the backup. Cannot be combined with `targetIndex`."""
+    the log archive on top of the backup. Put `cluster:` before a cluster time, such as a document's
+    `ts`. Cannot be combined with `targetIndex`."""
 
     target_index: Annotated[Int64, Range(min=1)] | None = None
     """Restore up to and including this Raft log index by replaying the log archive on top of the

@@ -254,7 +254,7 @@ def test_time_soon_after_a_restore_warns_that_cluster_time_was_ahead(
     restored.backup("base", 10, is_open=False)
     restored.write(11, 12, 90).archive(4, 6)
 
-    texts = [warnings(objects, target=Target(ts_us=minute(at))) for at in (5, 11.5, 35, 85)]
+    texts = [warnings(objects, target=Target(None, minute(at), True)) for at in (5, 11.5, 35, 85)]
 
     assert [False, True, True, False] == ["ahead of the wall clock" in text for text in texts]
 

@@ -11,8 +11,6 @@ after the next check, a changed segment after all segments were read again, and 
 backup after a verification. A failure prints the history, which its seed reproduces.
 """
 
-import os
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -35,7 +33,7 @@ from faunadb.model.times import format_micros
 from support.effort import sample, seeds
 from support.k8s.fake_jobs import backup
 from support.k8s.stores import store_spec
-from support.recoverability.fakes import MemoryObjectStore, State, VirtualLoop
+from support.recoverability.fakes import MemoryObjectStore, State, VirtualLoop, virtual_time
 from support.recoverability.world import FAILURES, LIMITS, NAME, World
 
 STEPS = 40
@@ -259,12 +257,7 @@ def check_promised_point(world: World) -> None:
 
 @pytest.fixture
 def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
-    loop = VirtualLoop()
-    monkeypatch.setattr(time, "monotonic", loop.time)
-    monkeypatch.setattr(time, "time", lambda: loop.now_us() / 1e6)
-    monkeypatch.setattr(time, "time_ns", lambda: loop.now_us() * 1000)
-    for module, name in ((time, "sleep"), (os, "fsync"), (os, "fdatasync")):
-        monkeypatch.setattr(module, name, lambda _: None)
+    loop = virtual_time(monkeypatch)
     yield loop
     loop.close()
 

@@ -113,6 +113,7 @@ ERRORS: list[tuple[Exception, str, int, bool]] = [
     (Corrupt("state_hash", "one member is damaged"), "state_hash", 78, TRANSIENT),
     (MemberRefused("forbidden", "another certificate"), "forbidden", 1, TRANSIENT),
     # `integration/backup/test_restore_database.py` causes these two with real members.
+    (TargetUnreachable("ambiguous_time", "within a lead"), "ambiguous_time", 1, PERMANENT),
     (TargetUnreachable("no_database", "another path"), "no_database", 1, PERMANENT),
     (TargetUnreachable("source_mismatch", "reopened"), "source_mismatch", 1, PERMANENT),
 ]

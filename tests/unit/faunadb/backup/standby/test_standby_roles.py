@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from faunadb.backup.replay import stored_read_point
 from faunadb.backup.role_records import has_moved, mark_moved, record_role, recorded_role
 from faunadb.errors import ReadOnlyStandby
 from faunadb.model.codec import Demote, DisableWrites, QueryResponse
@@ -242,6 +243,64 @@ def test_promotion_to_a_time_that_the_standby_has_passed_is_refused(east: Site, 
     west.replay()
 
     assert "after the target time" in west.promote(accept_data_loss=True, target_ts=ts - 1)
+
+
+def set_clocks_back(sites: Sites, site: Site, seconds: int) -> None:
+    """Give a site's cluster time a lead over its wall clocks."""
+    for host in site.cluster.hosts:
+        host.clock.skew_us = -seconds * 1_000_000
+    sites.tick(110)  # The members report their clocks once a second.
+
+
+def write_slowly(sites: Sites, site: Site) -> int:
+    """Write, and archive some seconds before and after. Return the timestamp."""
+    site.archive()
+    ts = write(site)
+    for _ in range(8):
+        sites.skip(0.5)
+    site.archive()
+    return ts
+
+
+@pytest.mark.parametrize("kind", ["clock", "cluster", "unmarked"])
+def test_promotion_to_a_time_within_a_lead_of_the_source(sites: Sites, kind: str) -> None:
+    source = sites.add()
+    set_clocks_back(sites, source, 70)
+    delayed = sites.add(follows=source, delay_s=3600)
+    source.leader.data('Collection.create({name: "A"})')
+    ts, _ = write_slowly(sites, source), write_slowly(sites, source)
+    wall_us = (ts // 1_000_000 - 70 + 2) * 1_000_000
+    target_ts = {"clock": wall_us, "cluster": ts, "unmarked": wall_us + 1}[kind]
+
+    error = delayed.promote(
+        accept_data_loss=True, target_ts=target_ts, is_cluster_time=kind == "cluster"
+    )
+
+    if kind == "unmarked":
+        assert error.startswith("promotion_refused: cluster time was ahead")
+        assert 0 == delayed.record.last_ts
+    else:
+        assert ("", 1) == (error, count(delayed))
+
+
+def test_standby_archives_the_lead_of_its_source(sites: Sites, east: Site, west: Site) -> None:
+    set_clocks_back(sites, east, 70)
+    write_slowly(sites, east)
+    west.replay()
+
+    west.archive()
+
+    assert 70 == round(stored_read_point(west.store, west.folder).clocks[-1].lead_us / 1e6)
+
+
+def test_lead_of_a_standby_does_not_shorten_its_delay(sites: Sites, east: Site) -> None:
+    delayed = sites.add(follows=east, delay_s=60)
+    set_clocks_back(sites, delayed, 70)
+
+    sites.skip(61)
+    delayed.replay()
+
+    assert 0 == delayed.record.last_ts
 
 
 def test_promotion_to_a_time_waits_for_the_archive(east: Site, west: Site) -> None:

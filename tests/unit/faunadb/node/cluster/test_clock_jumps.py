@@ -7,9 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from faunadb.errors import InvalidRequest, TooManyPending
+from faunadb.model.clock_leads import JUMP_HOLD_US
 from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.clock import ClusterClock
-from faunadb.node.cluster.steady_time import JUMP_HOLD_US, STEP_MAX_US, SteadyTime
+from faunadb.node.cluster.steady_time import STEP_MAX_US, SteadyTime
 from faunadb.store.keyspace import keys
 from support.node import Cluster, Host
 from support.node.cluster import START_US

@@ -16,6 +16,7 @@ from typing import Unpack
 from msgspec.structs import replace
 
 from fauna_operator.controllers.cluster.plan.role.terms import (
+    CLUSTER_TIME,
     FENCING_OPERATIONS,
     refusal,
     target_micros,
@@ -429,6 +430,8 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
         "undo_demotion": spec.operation == RoleOperation.UNDO_DEMOTION,
         "target_ts": target_micros(spec),
     }
+    if spec.target_time.startswith(CLUSTER_TIME):  # Older members reject the field.
+        promotion["is_cluster_time"] = True
     if spec.operation == RoleOperation.UNDO_DEMOTION:
         # An undo checks the source's store for a promotion, unless there is no source.
         promotion["force"] = view.desired.spec.standby_source is None

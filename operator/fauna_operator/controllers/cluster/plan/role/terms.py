@@ -11,12 +11,14 @@ from fauna_operator.model.names import PRIMARY
 from fauna_operator.model.observed import FencingRecord
 from fauna_operator.model.restores import LATEST
 
+CLUSTER_TIME = "cluster:"  # the prefix of a target time that is not from a clock
 FENCING_OPERATIONS = (RoleOperation.SET_FENCING, RoleOperation.OVERRIDE_LEASE)
 
 
 def target_micros(spec: RoleChangeSpec) -> int:
     """Return `targetTime` in Unix microseconds, or 0. Raises `ValueError` if it is no date."""
-    return 0 if spec.target_time in ("", LATEST) else round(epoch(spec.target_time) * 1e6)
+    time = spec.target_time.removeprefix(CLUSTER_TIME)
+    return 0 if time in ("", LATEST) else round(epoch(time) * 1e6)
 
 
 def refusal(spec: RoleChangeSpec, desired: Desired, role: RoleStatus) -> str:
