@@ -88,8 +88,8 @@ MUTATIONS = (
     Mutation(
         name="client writes are accepted while writes are disabled",
         file="node/leader/leader.py",
-        old=" or not self._tip.is_open:\n            write.done(",
-        new=":\n            write.done(",
+        old=" or not self._tip.is_open\n        ) and not",
+        new="\n        ) and not",
         test=f"{NODE}/test_member.py::test_cluster_serves_only_reads_until_writes_are_enabled",
     ),
     Mutation(

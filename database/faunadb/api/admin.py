@@ -32,6 +32,7 @@ from faunadb.node.admin.models import (
     InitRequest,
     MembershipRequest,
     OpenRequest,
+    PrepareRequest,
     PromoteRequest,
     ReplayRequest,
     RoleReport,
@@ -108,6 +109,7 @@ class AdminServer:
         app.router.add_get("/cluster", self._cluster, allow_head=False)
         app.router.add_post("/cluster/init", self._init)
         app.router.add_post("/cluster/open", self._open)
+        app.router.add_post("/cluster/prepare", self._prepare)
         app.router.add_post("/cluster/membership", self._membership)
         app.router.add_post("/cluster/transfer", self._transfer)
         app.router.add_post("/cluster/confirm-clock", self._confirm_clock)
@@ -228,6 +230,12 @@ class AdminServer:
         await self._administration.open(await _read_body(request, OpenRequest))
         audit("cluster.open")
         return _json_response({"open": True})
+
+    async def _prepare(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
+        await self._administration.prepare(await _read_body(request, PrepareRequest))
+        audit("cluster.prepare")
+        return _json_response({})
 
     async def _membership(self, request: web.Request) -> web.Response:
         audit = self._auditor(request)

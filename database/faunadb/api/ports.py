@@ -31,6 +31,7 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    PrepareRequest,
     PromoteRequest,
     ReadPointReport,
     ReplayRequest,
@@ -181,6 +182,8 @@ class Administration(Protocol):
     async def init(self, request: InitRequest) -> InitReport: ...
 
     async def open(self, request: OpenRequest) -> None: ...
+
+    async def prepare(self, request: PrepareRequest) -> None: ...
 
     async def membership(self, request: MembershipRequest) -> ConfigurationReport: ...
 

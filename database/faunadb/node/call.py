@@ -84,6 +84,7 @@ class Call(msgspec.Struct, eq=False):
     lacked_place: bool = False  # An evaluation of it could not pause; see `overload/pauses.py`.
 
     # Evaluate, on the leader
+    is_preparation: bool = False  # It may write before writes are enabled (safety rule 26).
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`
     repetition: Repetition = Repetition.NONE
     cpu_s: float = 0.0  # of its last evaluation on the event loop

@@ -156,6 +156,7 @@ def _work_queue(
     fleet = Fleet(kube, namespaces, policy)
     gate = TenantGate(kube, policy)
     cache = ReadCache(kube, changes)
+    scan_databases = partial(scan_namespaces, kube, "FaunaDatabase", namespaces)
     queue: WorkQueue = WorkQueue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
@@ -168,6 +169,7 @@ def _work_queue(
                 fleet=fleet,
                 nodes=nodes,
                 read_report=partial(read_report, admin_session, key[0]),
+                scan_databases=scan_databases,
                 policy=policy,
             ),
             "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock, policy=policy),
@@ -180,7 +182,7 @@ def _work_queue(
                     read_destination, DatabaseClient(admin_session, key[0]), gate
                 ),
                 scan_clusters=partial(scan_clusters, kube, namespaces),
-                scan_databases=partial(scan_namespaces, kube, "FaunaDatabase", namespaces),
+                scan_databases=scan_databases,
                 policy=policy,
             ),
             "FaunaRoleChange": lambda key: RoleChangeReconciler(kube, key, clock, policy=policy),

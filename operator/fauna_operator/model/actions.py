@@ -250,10 +250,14 @@ class InitializeCluster(msgspec.Struct, frozen=True, tag=True):
 
 
 class EnableWrites(msgspec.Struct, frozen=True, tag=True):
-    """Allow client writes, provided that the cluster has `voters` voters."""
+    """Allow client writes, provided that the cluster has `voters` voters.
+
+    If it `is_restored`, the sources of the databases that have moved away are disabled first.
+    """
 
     leader: int
     voters: int
+    is_restored: bool = False
 
     def __str__(self) -> str:
         return f"enable writes with {self.voters} voters"

@@ -99,6 +99,7 @@ class Refusal(msgspec.Struct, frozen=True):
     message: str
     created: str = ""  # the name of the object, if the action creates one
     template: str = ""  # the template hash of that object, if it has one
+    deleted: str = ""  # the UID of the object, if the action deletes one
 
 
 Refusals = Mapping[str, Refusal]  # by `action_key`

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from fauna_operator.errors import OperatorError, Refused, WriteTimedOut
-from fauna_operator.model.actions import Create, action_key, template_of
+from fauna_operator.model.actions import Create, Delete, action_key, template_of
 from fauna_operator.model.problems import Refusal, Refusals, error_reason
 
 RETRY_S = 10.0  # a quota or a policy can change without an event for the operator
@@ -29,13 +29,16 @@ class RefusalLog:
         """Record a refusal. One of the operator's own costs no write, so it is due at once."""
         self._expire(now_s)
         self.forget(action)
+        deleted = action.uid if isinstance(action, Delete) else ""
         if not isinstance(error, Refused):  # No rule may blame the object or its template.
             hangs = isinstance(error, WriteTimedOut)
-            refusal = Refusal(error_reason(error), str(error))
+            refusal = Refusal(error_reason(error), str(error), deleted=deleted)
             retry_at_s = now_s + (TIMEOUT_RETRY_S * (len(self._entries) + 1) if hangs else RETRY_S)
         else:
             created = action.manifest["metadata"]["name"] if isinstance(action, Create) else ""
-            refusal = Refusal(error_reason(error), str(error), created, template_of(action))
+            refusal = Refusal(
+                error_reason(error), str(error), created, template_of(action), deleted
+            )
             retry_at_s = now_s + (RETRY_S if error.code else 0.0)
         self._entries[action_key(action)] = _Entry(refusal, retry_at_s)
 

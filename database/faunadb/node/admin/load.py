@@ -24,25 +24,33 @@ _STANDBY = LoadResponse(
 )
 
 
-async def run_load_step(node: MemberDriver, step: LoadStep) -> bytes:
-    """Return the step's `LoadResponse` in JSON. Raises `AdminError` if it should be repeated."""
-    if node.member.state.record.standby is not None:
-        return msgspec.json.encode(_STANDBY)
+async def run_write(
+    node: MemberDriver, query: Query, *, is_preparation: bool = False
+) -> Outcome | NotLeader:
+    """Evaluate a write on this member, without forwarding or repeating it."""
     future: asyncio.Future[Outcome | NotLeader] = asyncio.get_running_loop().create_future()
 
     def resolve(_: Call, outcome: Outcome | NotLeader) -> None:
         if not future.done():
             future.set_result(outcome)
 
-    query = Query(step, timeout_ms=STEP_TIMEOUT_S * 1000)
+    timeout_s = query.timeout_ms / 1000
+    deadline_s = monotonic() + timeout_s
+    write = Call(query, deadline_s=deadline_s, on_done=resolve, is_preparation=is_preparation)
+    node.act(node.member.leadership.write, [write])
+    await asyncio.wait([future], timeout=timeout_s + 1)  # A stopped member never responds.
+    return future.result() if future.done() else NotLeader()
+
+
+async def run_load_step(node: MemberDriver, step: LoadStep) -> bytes:
+    """Return the step's `LoadResponse` in JSON. Raises `AdminError` if it should be repeated."""
+    if node.member.state.record.standby is not None:
+        return msgspec.json.encode(_STANDBY)
     began_s = monotonic()
-    write = Call(query, deadline_s=began_s + STEP_TIMEOUT_S, on_done=resolve)
-    leadership = node.member.leadership
-    node.act(leadership.write, [write])
-    await asyncio.wait([future], timeout=STEP_TIMEOUT_S + 1)  # A stopped member never responds.
-    match future.result() if future.done() else NotLeader():
+    match await run_write(node, Query(step, timeout_ms=STEP_TIMEOUT_S * 1000)):
         case QueryResponse(http_status=200, data=data):
-            pause_s = pause_for_share_s(monotonic() - began_s, leadership.pacer.write_share)
+            share = node.member.leadership.pacer.write_share
+            pause_s = pause_for_share_s(monotonic() - began_s, share)
             await asyncio.sleep(min(pause_s, PAUSE_S_MAX))
             return data
         case QueryResponse():

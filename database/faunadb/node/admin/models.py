@@ -424,6 +424,17 @@ class OpenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     voters: int
 
 
+class PrepareRequest(OpenRequest, frozen=True, forbid_unknown_fields=True):
+    """A query to run as admin of the database at `path`, just before client writes are enabled.
+
+    It has no effect on a standby, or once writes are enabled. It must be safe to repeat.
+    """
+
+    path: tuple[str, ...]
+    query: str
+    arguments: dict[str, str]
+
+
 class ConfirmClockRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A confirmation that the voters' wall clocks are right. It has no fields."""
 

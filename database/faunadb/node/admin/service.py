@@ -11,15 +11,16 @@ cluster. `MemberAdmin.node` is None until then.
 
 import asyncio
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Protocol
 
 import msgspec
 
 from faunadb.errors import FaunaError
 from faunadb.model.audit import Actor
-from faunadb.model.codec import FEATURE_LEVEL
+from faunadb.model.codec import FEATURE_LEVEL, QueryResponse
 from faunadb.node.admin.fencing import fencing_report
-from faunadb.node.admin.load import run_load_step
+from faunadb.node.admin.load import run_load_step, run_write
 from faunadb.node.admin.models import (
     AdminError,
     AdminErrorCode,
@@ -36,6 +37,7 @@ from faunadb.node.admin.models import (
     PeerRejectionReport,
     PeerReport,
     PositionReport,
+    PrepareRequest,
     ProgressReport,
     ReadPointReport,
     TransferLeaderRequest,
@@ -44,7 +46,7 @@ from faunadb.node.admin.standby import StandbyAdmin, promotion_report
 from faunadb.node.call import Call
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.requests import Fql, LoadStep, Outcome, Query
+from faunadb.node.requests import Caller, Fql, LoadStep, Outcome, Query
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
@@ -55,6 +57,7 @@ CHANGE_TIMEOUT_S = 10.0
 TRANSFER_TIMEOUT_S = 2.0  # at least; two election timeouts if those are longer
 CLOCK_REPORTS_WAIT_S = 1.5  # every running voter reports its clock within this time
 POLL_S = 0.005
+PREPARE_TIMEOUT_MS = 5000
 CATCH_UP_TIMEOUT_MS = 10_000
 _NULL_QUERY = b'{"query": "null"}'  # the cheapest read-only query
 _EMPTY_DIRECTORY = (
@@ -208,15 +211,27 @@ class MemberAdmin:
         leadership = member.leadership
         if leadership.is_open:
             return
-        committed = member.core.committed_configuration.value
-        if committed.voters_outgoing or len(committed.voters) < request.voters:
-            raise AdminError(
-                "voters_missing",
-                f"the cluster has {len(committed.voters)} of {request.voters} required voters; "
-                "retry when the membership changes are complete",
-            )
+        _require_voters(member, request.voters)
         node.act(leadership.enable_writes)
         await self._wait_until(lambda: leadership.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
+
+    async def prepare(self, request: PrepareRequest) -> None:
+        """Run a query that must precede every write of a client."""
+        node, member = self._require_leader()
+        if member.leadership.is_open or member.state.record.standby is not None:
+            return
+        _require_voters(member, request.voters)
+        body = msgspec.json.encode({"query": request.query, "arguments": request.arguments})
+        caller = Caller(path=request.path, ignores_limits=True)
+        query = Query(Fql(body, "simple"), caller, PREPARE_TIMEOUT_MS)
+        outcome = await run_write(node, query, is_preparation=True)
+        if not isinstance(outcome, QueryResponse):
+            raise AdminError("unavailable", f"the query has no result; repeat it: {outcome!r}")
+        if outcome.http_status != HTTPStatus.OK:
+            raise AdminError(
+                "unavailable" if outcome.http_status > HTTPStatus.CONFLICT else "invalid_request",
+                f"the query has failed: {outcome.data.decode()}",
+            )
 
     async def membership(self, request: MembershipRequest) -> ConfigurationReport:
         """Carry out one membership change, and return the committed configuration."""
@@ -500,6 +515,16 @@ class MemberAdmin:
                 )
             )
         return tuple(reports)
+
+
+def _require_voters(member: Member, voters: int) -> None:
+    committed = member.core.committed_configuration.value
+    if committed.voters_outgoing or len(committed.voters) < voters:
+        raise AdminError(
+            "voters_missing",
+            f"the cluster has {len(committed.voters)} of {voters} required voters; "
+            "retry when the membership changes are complete",
+        )
 
 
 def _clock_report(member: Member) -> ClockReport | None:

@@ -183,7 +183,8 @@ class StandbyAdmin:
         """Return the samples to archive with a read point. A standby has its source's times."""
         if (standby := member.state.record.standby) is not None:
             return tuple(each for each in self._source_clocks if each.ts <= standby.read_ts)
-        leader, wall_us = member.leadership.leader, member.cluster_clock.latest_us()
+        leader = member.leadership.leader
+        wall_us = member.cluster_clock.latest_us()
         if leader is None or wall_us is None:
             return ()
         # After a stall, the reported clocks look late, which must not count as a lead.

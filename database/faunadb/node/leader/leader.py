@@ -266,7 +266,9 @@ class Leader:
                 self.propose(ceiling)
             response = NOW_WRITES if writes else evaluated.response
             self._done_when_confirmed(fill_txn_time(response, ts), write.done)
-        elif (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open:
+        elif (
+            (obstacle := self._permit.obstacle(self.role)) or not self._tip.is_open
+        ) and not write.is_preparation:
             write.done(not_writable(obstacle))
         elif self._clock.monotonic_s() >= write.deadline_s:
             write.done(DeadlineExceeded(NOT_PROPOSED))

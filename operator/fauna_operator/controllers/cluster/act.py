@@ -7,6 +7,7 @@ A request with an unknown outcome is not retried here. The next reconcile observ
 """
 
 import asyncio
+import logging
 import math
 import secrets
 import time
@@ -20,6 +21,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.controllers.cluster.moved_sources import Scan, disabling_requests
 from fauna_operator.controllers.cluster.quotas import is_resolved_by_deleting
 from fauna_operator.errors import ChangeRefused, CreateRefused, Refused, Stale
 from fauna_operator.model import (
@@ -67,6 +69,8 @@ from fauna_operator.render import is_up_to_date
 from fauna_operator.runtime.role_changes import write_status
 from fauna_operator.runtime.writer import ResourceWriter
 
+log = logging.getLogger(__name__)
+
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
 LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recent
@@ -93,6 +97,7 @@ class Actor:
     desired: Desired
     observed: Observed
     now: float
+    scan_databases: Scan
     # The monotonic time of the last dry run that passed, by the old pod and its successor.
     admitted_at_s: dict[str, float] = field(default_factory=dict)
 
@@ -289,6 +294,8 @@ class Actor:
 
     async def _send(self, action: AdminAction) -> None:
         """Send an action's request. A member that fails does not hold up the other recipients."""
+        if isinstance(action, EnableWrites) and action.is_restored:
+            await self._disable_moved_sources(action)
         path, body = _admin_request(action)
         match action:
             case SendRootSecrets():
@@ -301,6 +308,18 @@ class Actor:
         for result in await asyncio.gather(*posts, return_exceptions=True):
             if result is not None:
                 raise result
+
+    async def _disable_moved_sources(self, action: EnableWrites) -> None:
+        """A refusal must not prolong the outage. The FaunaDatabase's reconciler then takes over."""
+        async for database in self.scan_databases():
+            for body in disabling_requests(self.desired, self.observed, database, action.voters):
+                try:
+                    await self._post(action.leader, "/cluster/prepare", body)
+                except Refused as refused:
+                    if refused.code == "voters_missing":
+                        raise
+                    name = body["arguments"]["name"]
+                    log.warning("cannot disable the moved database %r yet: %s", name, refused)
 
     async def _store_root_secrets(self, action: StoreRootSecrets) -> None:
         manifest = self._secret(action.name, {ENTRY: msgspec.json.encode(action.secrets)})

@@ -35,6 +35,7 @@ from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.claim import Claim
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.fleet import Fleet
+from fauna_operator.controllers.cluster.moved_sources import Scan
 from fauna_operator.controllers.cluster.observe.nodes import agrees_with
 from fauna_operator.controllers.cluster.observe.observe import (
     is_leader_unchanged,
@@ -139,6 +140,7 @@ class ClusterReconciler(Reconciler):
         fleet: Fleet | None = None,
         nodes: NodeCache | None = None,
         read_report: ReadReport | None = None,
+        scan_databases: Scan | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, clock, policy=policy)
@@ -150,6 +152,7 @@ class ClusterReconciler(Reconciler):
         self._wall_clock = wall_clock
         self._members = members
         self._read_report = read_report  # without it, no demotion token is published
+        self._scan_databases = scan_databases or partial(self._kube.scan, "FaunaDatabase", key[0])
         self._metrics = metrics or Metrics()
         self._claim = Claim(policy.release, clock)
         self._timers = Timers()
@@ -240,7 +243,16 @@ class ClusterReconciler(Reconciler):
         resource = writer.resource
         self._metrics.record_resource(resource)
         self._last_error = None
-        actor = Actor(self._kube, writer, self._members, desired, observed, now, self._dry_runs)
+        actor = Actor(
+            self._kube,
+            writer,
+            self._members,
+            desired,
+            observed,
+            now,
+            self._scan_databases,
+            self._dry_runs,
+        )
         # Slow retries would outlast the leader's status, which the other actions may require.
         if not decision.actions and await self._retry(actor, decision):
             return 0.0

@@ -18,7 +18,6 @@ from fauna_operator.controllers.database.model import (
     KEY_ID,
     KEY_REQUEST,
     MANAGER,
-    MOVED_TO,
     RECORDS,
     SECRET_ENTRY,
     STAMP,
@@ -48,7 +47,7 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import DatabaseRefused, Refused, Stale, WebhookDown
 from fauna_operator.model import names
-from fauna_operator.model.api.database import MODES
+from fauna_operator.model.api.database import MODES, MOVED_TO
 from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.writer import ResourceWriter
 

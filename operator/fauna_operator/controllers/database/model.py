@@ -40,7 +40,6 @@ KEY_ID = f"{names.GROUP}/key-id"  # on a Secret: the ID of the key that it holds
 KEY_REQUEST = f"{names.GROUP}/rotation-requested-at"  # on a Secret: the request for its key
 MANAGER = "fauna-operator"  # the value of `data.managedBy` in the keys that the operator creates
 RECORDS = "faunaOperatorKeys"  # the field of a database's `data` that has a `KeyRecord` for each ID
-MOVED_TO = "faunaOperatorMovedTo"  # the field of a database's `data` that has its `Departure`
 SECRET_ENTRY, ENDPOINT_ENTRY, CA_ENTRY = "FAUNA_SECRET", "FAUNA_ENDPOINT", "ca.crt"
 
 # ---------------------------------------------------------------- desired state

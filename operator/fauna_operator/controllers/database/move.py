@@ -12,7 +12,8 @@ Invariants:
 - No step makes the source writable, or creates or deletes a database on either side.
 - The Secrets return to the source if it is reopened before the point of no return.
 - The write that records the target also records the source. A restore of the source's cluster
-  undoes step 2 with all other data, and `with_sources_closed` then repeats it.
+  undoes step 2 with all other data, and the cluster's controller repeats it before it enables
+  writes. Where it cannot, as with members of 0.6.0, `with_sources_closed` does so afterwards.
 """
 
 from collections.abc import Mapping

@@ -19,7 +19,6 @@ from fauna_operator.controllers.database.model import (
     KEY_REQUEST,
     KIND,
     MANAGER,
-    MOVED_TO,
     RECORDS,
     SECRET_ENTRY,
     Contents,
@@ -40,7 +39,7 @@ from fauna_operator.controllers.database.parents import enter_parent
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.api.cluster.status import ClusterStatus, cluster_status, internal
-from fauna_operator.model.api.database import MODES, DuplicatesStatus, MoveSource
+from fauna_operator.model.api.database import MODES, MOVED_TO, DuplicatesStatus, MoveSource
 from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.consent import History, reported_history
 from fauna_operator.model.enums import ConditionType, Reason

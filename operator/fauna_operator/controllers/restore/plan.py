@@ -488,9 +488,8 @@ def _warnings(
     if not undone:
         return warnings
     reopened = (
-        "moved_databases: the restore can reopen the sources of databases that have moved away. "
-        "Until the operator has disabled them again, clients with old credentials can make writes "
-        f"that never reach the new cluster (FaunaDatabase {', '.join(undone)})"
+        "moved_databases: the restore does not undo the moves of databases to other clusters, "
+        f"and their sources stay disabled (FaunaDatabase {', '.join(undone)})"
     )
     return updated_warnings(warnings, [reopened])
 

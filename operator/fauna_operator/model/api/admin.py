@@ -17,6 +17,12 @@ class OpenRequest(TypedDict):
     voters: int
 
 
+class PrepareRequest(OpenRequest):
+    path: list[str]
+    query: str
+    arguments: dict[str, str]
+
+
 class TransferRequest(TypedDict):
     to: int
 

@@ -35,6 +35,7 @@ from fauna_operator.model.objects import Key, Object
 # The `mode` of the `Database` document for each value of `spec.mode`.
 MODES = {"ReadWrite": None, "ReadOnly": "read_only", "Disabled": "disabled"}
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+MOVED_TO = "faunaOperatorMovedTo"  # the field of a database's `data` that has its `Departure`
 MOVE_SOURCES_MAX = 8  # each poll queries all of them
 _CLUSTER = f"^({_LABEL}/)?{_LABEL}$"
 

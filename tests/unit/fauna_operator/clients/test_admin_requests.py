@@ -14,6 +14,7 @@ CONTRACT = json.loads((Path(__file__).parents[3] / "contracts/admin_requests.jso
 TYPES = {
     "/cluster/init": (admin.InitRequest, models.InitRequest),
     "/cluster/open": (admin.OpenRequest, models.OpenRequest),
+    "/cluster/prepare": (admin.PrepareRequest, models.PrepareRequest),
     "/cluster/transfer": (admin.TransferRequest, models.TransferLeaderRequest),
     "/cluster/role": (admin.SettleRequest, models.SettleRequest),
     "/cluster/membership": (admin.MembershipRequest, models.MembershipRequest),

@@ -32,6 +32,7 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    PrepareRequest,
     PromoteRequest,
     ReadPointReport,
     ReplayReport,
@@ -91,6 +92,9 @@ class FakeAdministration:
         return msgspec.convert(EXAMPLES["answer init"], InitReport)
 
     async def open(self, request: OpenRequest) -> None:
+        self._record(request)
+
+    async def prepare(self, request: PrepareRequest) -> None:
         self._record(request)
 
     async def membership(self, request: MembershipRequest) -> ConfigurationReport:
@@ -455,6 +459,7 @@ async def test_backup_certificate_is_read_only(admin: AdminFixture, folder: Path
         ("POST", "/cluster/membership"),
         ("POST", "/cluster/transfer"),
         ("POST", "/cluster/open"),
+        ("POST", "/cluster/prepare"),
         ("POST", "/cluster/replay"),
         ("POST", "/snapshot"),
         ("GET", "/nothing"),

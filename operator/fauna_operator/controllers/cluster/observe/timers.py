@@ -31,6 +31,8 @@ class Timers:
         self._leader_seen_at: float | None = None
         self._outage_began_at: dict[str, float] = {}  # by timer name
         self._observed_at: float | None = None
+        self._running: set[str] = set()  # the UIDs of the pods that were not being deleted
+        self._running_at = 0.0
         self._started_at: dict[str, dict[Any, float]] = {}  # by timer name, then by key
         self._watermarks: dict[int, Watermark] = {}
         self._call: tuple[CallResponse, float] | None = None  # with its time
@@ -59,6 +61,10 @@ class Timers:
         ready = {pod.uid for pod in inventory.pods if pod.ready and not pod.deleting}
         unready = {pod.uid for pod in inventory.pods} - ready
         is_fencing = any(r.status.phase == RestorePhase.FENCING for r in observed.restore_requests)
+        running = {pod.uid for pod in inventory.pods if not pod.deleting}
+        if self._running - running:  # A restore has stopped a pod since the last observation.
+            self._outage_began_at["fencing"] = self._running_at
+        self._running, self._running_at = running, now_s
         return msgspec.structs.replace(
             observed,
             learner_stalled_s={

@@ -94,7 +94,8 @@ def enable_writes(view: View) -> Outcome:
     voters = len(view.configuration.voters)
     if leader is None or leader.open or voters < view.desired.spec.voters:
         return NOTHING
-    return Outcome((EnableWrites(leader.member_id, voters),))
+    is_restored = bool(view.identity.restore_origin or view.desired.spec.bootstrap.source)
+    return Outcome((EnableWrites(leader.member_id, voters, is_restored),))
 
 
 def remove_lost_learner(view: View) -> Outcome:

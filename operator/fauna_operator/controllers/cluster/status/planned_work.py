@@ -17,7 +17,7 @@ from fauna_operator.model.enums import ConditionType, OperationType, Reason, Res
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
-DELETION_S_MAX = 60.0  # a restore that takes longer than this to delete the pods is stuck
+DELETION_S_MAX = 60.0  # a restore that takes longer than this to delete the next pod is stuck
 START_S_MAX = 300.0  # members that take longer to start than this have an outage
 
 
@@ -88,9 +88,11 @@ def _can_delete_pods(desired: Desired, observed: Observed) -> bool:
 
     It deletes none while a node is unreachable, so that the other members keep serving.
     """
-    if desired.spec.paused or observed.refusals or observed.fencing_s >= DELETION_S_MAX:
-        return False
     pods = observed.inventory.pods
+    refused = {each.deleted for each in observed.refusals.values()}
+    is_refused = any(pod.uid in refused and not pod.deleting for pod in pods)
+    if desired.spec.paused or is_refused or observed.fencing_s >= DELETION_S_MAX:
+        return False
     return all(observed.node_is_ready(pod) or observed.node_is_gone(pod) for pod in pods)
 
 

@@ -5,6 +5,7 @@ import contextlib
 import random
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -114,6 +115,7 @@ def test_operator_with_stale_resource_cannot_initialize_cluster() -> None:
         desired,
         Observed("1", Inventory(pods=pods)),
         now=1.0,
+        scan_databases=Mock(),
     )
 
     with pytest.raises(Stale):

@@ -97,7 +97,7 @@ def test_restore_in_place_warns_before_consent_and_updates_the_count(source: Man
     ],
 )
 @pytest.mark.sampled(1)
-def test_restore_in_place_names_the_moved_databases_that_it_reopens(
+def test_restore_in_place_names_the_moved_databases_that_it_brings_back(
     cluster: str, disabled_at: str, *, is_reopened: bool
 ) -> None:
     env = new_environment(replicas=1)

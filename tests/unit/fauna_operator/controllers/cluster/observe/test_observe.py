@@ -3,6 +3,7 @@
 import asyncio
 import time
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -230,7 +231,7 @@ def test_disruptive_action_requires_recent_leader_status(action: Any) -> None:
     resource = env.objects[names.KIND, NAME]
     old = Observed("1", Inventory(), leader_queried_at_s=time.monotonic() - 3.0)
     writer = ResourceWriter(env, DEFAULT_POLICY, resource)
-    actor = Actor(env, writer, env, Desired.from_resource(resource), old, time.time())
+    actor = Actor(env, writer, env, Desired.from_resource(resource), old, time.time(), Mock())
     written = len(env.log)
 
     with pytest.raises(Stale, match="status is older than 2 s"):

@@ -295,6 +295,24 @@ def test_restore_that_stops_the_members_in_two_steps_reports_no_fault(
     assert set() == run.env.reported
 
 
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("obstacle", [Refused("it is forbidden"), Stale("a conflict")])
+def test_restore_that_had_to_wait_reports_no_lost_quorum(obstacle: OperatorError) -> None:
+    run = restore(3)
+    run.env.deletion_errors = {f"{NAME}-1": obstacle}
+    run.until(lambda: run.env.restores()["back"] == "Fencing")
+    run.wait(DELETION_S_MAX)
+    run.env.deletion_errors = {f"{NAME}-3": Stale("the leader's status is too old")}
+    run.until(lambda: f"{NAME}-1" not in run.env.pods())
+
+    run.step(ELECTION_S_MAX)
+    run.step(ELECTION_S_MAX)
+    run.env.deletion_errors = {}
+    list(run.steps())
+
+    assert not {"QuorumLost", "Available/QuorumLost"} & run.env.reported
+
+
 def last_node(run: Run) -> str:
     return run.env.objects["Pod", f"{NAME}-3"]["spec"]["nodeName"]
 
