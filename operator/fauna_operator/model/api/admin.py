@@ -17,6 +17,12 @@ class OpenRequest(TypedDict):
     voters: int
 
 
+class PrepareRequest(OpenRequest):
+    path: list[str]
+    query: str
+    arguments: dict[str, str]
+
+
 class TransferRequest(TypedDict):
     to: int
 
@@ -61,3 +67,4 @@ class PromoteRequest(RoleRequest):
     accept_data_loss: bool
     undo_demotion: bool
     target_ts: int
+    is_cluster_time: NotRequired[bool]
