@@ -47,6 +47,7 @@ class _NoReadView:
     bytes_read = bytes_written = transaction_bytes = 0
     cached_reads: Mapping[str, int] = frozendict()
     ancestors = ()
+    has_cache = False
 
     def __init__(self, schema: Schema) -> None:
         self.schema = schema

@@ -155,7 +155,7 @@ def _index_bound(
         raise invalid_argument(
             "range", f"The field `{end}` can have at most {len(index.values)} values"
         )
-    converted = []
+    converted: list[Any] = []
     for item, covered in zip(items, index.values, strict=False):
         if covered.path.parts == ("id",):
             converted.append(_covered_id(item))

@@ -23,7 +23,7 @@ _DOUBLE = re.compile(r"Double|Float|\d[.eE]")
 class _Numeric(NamedTuple):
     """The type of a field, and the Python types of the values that may need a conversion."""
 
-    type: FieldType
+    field_type: FieldType
     kinds: frozenset[type]
 
 
@@ -48,7 +48,8 @@ def as_indexed(rt: Runtime, coll: CollectionDefinition, path: Path, value: Any) 
         type(value) not in numeric.kinds and len(path.parts) == 1 and not path.mva
     ):
         return value
-    converted = with_exact_numbers(_type_at(numeric.type, path), value, rt.compiler.check_time)
+    indexed = _type_at(numeric.field_type, path)
+    converted = with_exact_numbers(indexed, value, rt.compiler.check_time)
     if converted is value or rt.at is None or rt.at >= rt.schema.version:
         return converted
     return value if _was_admitted(rt, rt.at, coll, path, value) else converted

@@ -193,7 +193,7 @@ class DefinitionChecker:
             if {STAGED, FLOOR} & fields[STAGED].keys():
                 raise Malformed("its staged definition has a field that only an active one has")
         for definition in definitions:
-            declared = visible(definition)
+            declared: Fields = visible(definition)
             if definition is not fields and TYPE_CHECK in declared.get("indexes", ()):
                 declared = {**declared, "indexes": _without_type_check(declared["indexes"])}
             self._check_definition(SystemCollection.COLLECTION, doc_id, declared)

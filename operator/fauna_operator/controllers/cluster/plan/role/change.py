@@ -421,7 +421,7 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
             "override_lease": spec.operation == RoleOperation.OVERRIDE_LEASE,
         }
         return CallLeader(leader.member_id, call_id, "/cluster/fencing", fencing)
-    promotion: PromoteRequest = {
+    promotion: PromoteRequest = {  # type: ignore[typeddict-item]  # `body` has no optional key
         **body,
         "force": spec.force,
         "prepare": is_preparing,
