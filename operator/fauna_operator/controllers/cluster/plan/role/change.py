@@ -421,8 +421,8 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
             "override_lease": spec.operation == RoleOperation.OVERRIDE_LEASE,
         }
         return CallLeader(leader.member_id, call_id, "/cluster/fencing", fencing)
-    promotion: PromoteRequest = {  # type: ignore[typeddict-item]  # `body` has no optional key
-        **body,
+    promotion: PromoteRequest = {
+        **body,  # type: ignore[typeddict-item]  # It lacks the optional key.
         "force": spec.force,
         "prepare": is_preparing,
         "token": spec.token,
