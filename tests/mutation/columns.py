@@ -32,9 +32,23 @@ MUTATIONS = (
     Mutation(
         name="column cache keeps segments whose writes it has forgotten",
         file="store/columns/cache.py",
-        old="        table.floor = table.times[count - 1]\n",
-        new="",
+        old="            elif floor < ts:\n",
+        new="            else:\n",
         test=f"{CACHE}::test_transaction_that_overflows_the_log_is_not_missed",
+    ),
+    Mutation(
+        name="column cache forgets the writes that leave its log",
+        file="store/columns/cache.py",
+        old="_replace(ts=floor, stale=stale)",
+        new="_replace(ts=floor)",
+        test=f"{CACHE}::test_writes_without_reports_cost_only_their_own_documents",
+    ),
+    Mutation(
+        name="column cache survives a migration",
+        file="store/columns/reading.py",
+        old="max((one.before_us for one in coll.migrations), default=0)",
+        new="0",
+        test=f"{CACHE}::test_only_a_migration_of_its_collection_drops_a_table",
     ),
     Mutation(
         name="column cache stores a segment without room for its log",

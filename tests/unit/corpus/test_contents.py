@@ -21,6 +21,7 @@ ABSENT = {
     "file FaunaPRT": "exists only during a transfer; encodings.json has samples",
     "file FaunaRSO": "exists only during a restore; encodings.json has samples",
     "schema IndexDefinition.checked_at_us": "exists only while an older index is checked",
+    "schema IndexDefinition.fits": "exists only while a schema with a narrower type is staged",
 }
 
 

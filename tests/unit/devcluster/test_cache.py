@@ -71,6 +71,11 @@ def test_source_build_has_the_same_kubernetes_version_as_the_prebuilt_programs()
     modules = (PACKAGE / "kubelocal" / "go.mod").read_text()
 
     assert f"k8s.io/kubernetes v{version}\n" in modules
+
+
+def test_compiled_kubectl_has_the_version_of_the_nodes_of_kind() -> None:
+    version = tool_versions.KIND_KUBERNETES_VERSION
+
     assert f"k8s.io/kubectl v0{version[1:]}\n" in (PACKAGE / "kubectl" / "go.mod").read_text()
 
 

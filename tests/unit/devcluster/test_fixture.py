@@ -31,7 +31,7 @@ def test_unsupported_fault_skips_the_test_except_on_the_local_provider(
     pytester.makeconftest(CONFTEST.format(provider))
     pytester.makepyfile(HURT)
 
-    result = pytester.runpytest("-rs", "-p", "no:cacheprovider")
+    result = pytester.runpytest("-rs", "-p", "no:cacheprovider", "--assert=plain")
 
     assert {outcome: 1} == result.parseoutcomes()
     assert "its nodes cannot be hurt" in result.stdout.str()

@@ -71,7 +71,8 @@ def test_area_limits_the_tests_and_the_mutations() -> None:
     assert "tests/unit/faunadb/fql" in stages["unit"].commands[0]
     assert "tests/unit" not in stages["unit"].commands[0]
     assert "fql/" in stages["mutation"].commands[0]
-    assert "mutation" not in named_stages(["test-full"], ["operator"])
+    assert "fauna_operator/" not in stages["mutation"].commands[0]
+    assert "mutation" not in named_stages(["test-full"], ["docs"])
 
 
 def test_each_full_run_has_new_simulator_seeds() -> None:

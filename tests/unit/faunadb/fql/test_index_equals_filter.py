@@ -60,8 +60,8 @@ KEYS = ["a", "b", "c d", "x#\t'\"\\é"]
 # The body of each computed field, and the same function of a document's fields.
 COMPUTED: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
     "same": ("(.a)", lambda data: data.get("a")),
-    "pair": ("d => [d.a, [d.b, 'b']]", lambda data: [data.get("a"), [data.get("b"), "b"]]),
-    "boxed": ("d => { a: d['c d'] }", lambda data: stored({"a": data.get("c d")})),
+    "pair": ("(d => [d.a, [d.b, 'b']])", lambda data: [data.get("a"), [data.get("b"), "b"]]),
+    "boxed": ("(d => { a: d['c d'] })", lambda data: stored({"a": data.get("c d")})),
 }
 META_PATHS = [("id",), ("ts",), ("data",), ("ttl",)]
 
@@ -184,6 +184,19 @@ class Scenario:
             random_column(rng, is_term=False) for _ in range(rng.randint(not term_count, 2))
         ]
         self.store.data('Collection.create({ name: "C", history_days: 1 }).name')
+
+    def stage(self) -> None:
+        def text(column: Column) -> str:
+            path = "." + column.text(self.rng).removeprefix(".")
+            path = f"mva({path})" if column.mva else path
+            return f"desc({path})" if column.descending else path
+
+        used = {column.path[0] for column in (*self.terms, *self.values)}
+        members = [f"compute {name} = {COMPUTED[name][0]}" for name in COMPUTED if name in used]
+        parts = {"terms": self.terms, "values": self.values}
+        lists = [f"{name} [{', '.join(map(text, some))}]" for name, some in parts.items() if some]
+        members += ["history_days 1", f"index find {{ {'; '.join(lists)} }}"]
+        self.store.schema("update", f"collection C {{ {'\n'.join(members)} }}", staged=True)
 
     def define(self) -> None:
         def fields(column: Column) -> dict[str, Any]:
@@ -318,10 +331,8 @@ def test_index_equals_filter(rng: Random, build: str) -> None:
     if build == "later":
         scenario.define()
     elif build != "first":
-        if build == "staged":
-            store.schema("update", "collection C { history_days 1 }", staged=True)
         with patch.object(catalog_writes, "SYNC_BUILD_DOCUMENTS_MAX", -1):
-            scenario.define()
+            (scenario.stage if build == "staged" else scenario.define)()
         with patch.object(index_backfill, "STEP_VISITED_MAX", 3):
             while (view := next_build_step(store.view())) is not None:
                 store.commit(view)

@@ -138,7 +138,7 @@ def test_server_key_cannot_use_a_staged_role_to_gain_privileges(store: EngineSto
     assert "invalid_schema" == outcome(store, create, "server")
 
 
-@pytest.mark.parametrize("title", ["5", "'Welder'"])
+@pytest.mark.parametrize("title", ["5", "null"])
 def test_status_is_failed_if_a_later_document_prevents_the_commit(title: str) -> None:
     store = EngineStore()
     schema(store, "update", "collection Job {}")

@@ -212,13 +212,13 @@ def test_restore_job_ignores_image_changed_during_restore() -> None:
     while env.restores()["back"] != "SafetyBackup":
         asyncio.run(ticks(operator, 1))
     cluster = env.objects["FaunaCluster", NAME]
-    cluster["spec"]["image"] = {"tag": "no-such"}
+    cluster["spec"]["image"] = {"tag": env.bad_tag}
     env._bump_version(cluster)
     while ("Job", "back-restore") not in env.objects:
         asyncio.run(ticks(operator, 1))
 
     pod = env.objects["Job", "back-restore"]["spec"]["template"]["spec"]
-    assert not pod["containers"][0]["image"].endswith("no-such")
+    assert env.can_pull(pod["containers"][0])
 
 
 @pytest.mark.slow

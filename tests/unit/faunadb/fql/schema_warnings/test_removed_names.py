@@ -82,24 +82,24 @@ def test_deletion_of_an_item_warns_and_a_query_does_not() -> None:
     [
         ("a: Int?", "a: Int", "{}", {"a": 0}),
         ("a: Int?", "a: Number = 5", "{}", {"a": 5}),
-        ("a: Int?", "a: Int", "{ a: 3 }", {"a": 3}),
         ("a: Int?; b: Int?", "a: Int; b: Int", "{ b: 3 }", {"a": 0, "b": 3}),
         ("a: Int?; tmp: Int", "a: Int; tmp: Int", "{ tmp: 3 }", {"a": 0, "tmp": 3}),
         ("a: Int?; *: Any", "a: Int; *: Any", "{ tmp: 3 }", {"a": 0, "tmp": 3}),
         ("o: { a: Int?, b: Int }", "o: { a: Int, b: Int }", "{o: {b: 3}}", {"o": {"a": 0, "b": 3}}),
     ],
 )
-def test_hinted_steps_make_a_field_required_and_keep_all_values(
+def test_hinted_correction_makes_a_field_required_and_keeps_all_values(
     before: str, after: str, document: str, expected: dict[str, object]
 ) -> None:
     store = EngineStore()
     push(store, f"collection C {{ {before} }}")
-    store.data(f"C.create({document})")
+    store.data(f"C.create(Object.assign({document}, {{ id: 7 }}))")
     request = SchemaRequest("update", (("main.fsl", f"collection C {{ {after} }}"),))
     message = store.schema(request)["data"]["message"]
+    assert "IDs 7 " in message
+    assert "drop" not in message
 
-    steps = re.findall(r"`((?:split|drop|backfill) .*?)`", message)
-    migrations = "; ".join(steps).replace("<expr>", "0")
-    push(store, f"collection C {{ {after}; migrations {{ {migrations} }} }}")
+    store.data("C(7)!.update(data).id", data=expected)
+    push(store, f"collection C {{ {after} }}")
 
     assert expected == store.data("C.all().first()!.data")

@@ -246,14 +246,15 @@ def test_idle_table_stays_while_there_is_room_until_it_expires(full):
 def test_writes_without_reports_cost_only_their_own_documents(full):
     (table,) = full.cache.tables.values()
     full.store.cache_bytes_max *= 2
+    full.data("first", "T(50)!.update({a: 0}).a")
     count = table.writes_max + 1
     for _ in range(count):
         full.data("first", "[3, 100].forEach(n => T(n)!.update({a: T(n)!.a + 1}))")
         assert len(table.ids) <= table.writes_max
     decoded = full.cache.decoded_total
 
-    assert sum(range(DOCUMENTS)) + 2 * count == full.data("first", "T.all().sum(.a)")
-    assert 2 == full.cache.decoded_total - decoded
+    assert sum(range(DOCUMENTS)) + 2 * count - 50 == full.data("first", "T.all().sum(.a)")
+    assert 3 == full.cache.decoded_total - decoded
 
 
 def test_writes_to_most_documents_without_reports_end_the_table(full, monkeypatch):
