@@ -84,6 +84,9 @@ class TimedMembers(Members):
 class History:
     """A cluster and its store. The events are the methods in `WEIGHTS`."""
 
+    members: TimedMembers
+    _steady_us: int  # from when the timestamps advance and are recorded
+
     def __init__(self, loop: VirtualLoop, folder: Path, random: Random) -> None:
         self.loop, self._folder, self._random = loop, folder, random
         self.store = MemoryObjectStore()

@@ -429,9 +429,10 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
         "accept_data_loss": spec.operation == RoleOperation.FAILOVER,
         "undo_demotion": spec.operation == RoleOperation.UNDO_DEMOTION,
         "target_ts": target_micros(spec),
+        "is_cluster_time": True,
     }
-    if spec.target_time.startswith(CLUSTER_TIME):  # Older members reject the field.
-        promotion["is_cluster_time"] = True
+    if not spec.target_time.startswith(CLUSTER_TIME):  # Older members reject the field.
+        del promotion["is_cluster_time"]
     if spec.operation == RoleOperation.UNDO_DEMOTION:
         # An undo checks the source's store for a promotion, unless there is no source.
         promotion["force"] = view.desired.spec.standby_source is None
