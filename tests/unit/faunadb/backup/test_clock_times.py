@@ -38,7 +38,8 @@ from support.effort import sample, seeds
 from support.recoverability.fakes import Members, MemoryObjectStore, VirtualLoop, virtual_time
 
 S = 1_000_000
-STEPS = 16
+STEPS = 14
+OPENING = ("write", "restore", "write", "idle", "write")
 SEEDS = (1, 2, 3)  # tests/mutation/backups.py relies on the first
 WEIGHTS = {
     "write": 8,
@@ -115,7 +116,7 @@ class History:
             self._steady_us = self.loop.now_us() + self.members.issued_us - self.members.time_us()
 
     def idle(self) -> None:
-        self.wait(self._random.choice([500, 1500]))
+        self.wait(self._random.choice([700, 1500]))
 
     def back_up(self) -> None:
         name = f"b{len(self._logs)}"
@@ -142,7 +143,8 @@ class History:
 
     def restore(self) -> None:
         if self.certain:
-            point = self.point(format_micros(self._random.choice(self.certain)))
+            check_time(self, time_us := self._random.choice(self.certain))
+            point = self.point(format_micros(time_us))
             self._replace(self._logs[point.manifest.backup_id][: self.end_of(point).index])
 
     def recover(self) -> None:
@@ -157,7 +159,7 @@ class History:
 
     def _replace(self, log: list[Entry]) -> None:
         self.stop_archiver()
-        lowest_us = self.members.timestamp() + self._random.choice([1, 60, 80]) * S
+        lowest_us = self.members.timestamp() + self._random.choice([1, 20, 60, 80]) * S
         self.wait(self._random.uniform(3, 20))
         self._start(self.members.incarnation.number + 1, log, lowest_us, lowest_us)
 
@@ -226,7 +228,7 @@ def test_time_from_a_clock_selects_the_state_at_that_time(
     random = Random(seed)
     history = History(loop, tmp_path, random)
     try:
-        for name in ("write", "restore", *random.choices([*WEIGHTS], [*WEIGHTS.values()], k=STEPS)):
+        for name in (*OPENING, *random.choices([*WEIGHTS], [*WEIGHTS.values()], k=STEPS)):
             print(format_micros(loop.now_us()), name)
             getattr(history, name)()
     finally:

@@ -255,7 +255,7 @@ def test_request_takes_effect_once_if_the_operator_dies_or_loses_the_response_af
 def test_replay_that_advances_may_take_longer_and_does_not_hold_up_scaling(starts: Starts) -> None:
     env = copy.deepcopy(starts["Failover"])
     env.promotion_obstacle = "promotion_pending"
-    confirmed(env, "r", "Failover", targetTime="2026-01-01T01:00:00.000001+01:00")
+    confirmed(env, "r", "Failover", targetTime="cluster:2026-01-01T01:00:00.000001+01:00")
     resource(env)["spec"]["replicas"] = 3
 
     async def main() -> None:
@@ -271,6 +271,7 @@ def test_replay_that_advances_may_take_longer_and_does_not_hold_up_scaling(start
     assert "Preparing" == phase(env)
     assert {True} == {body["prepare"] for body in env.promotion_requests}
     assert 1_767_225_600_000_001 == env.promotion_requests[0]["target_ts"]
+    assert env.promotion_requests[0]["is_cluster_time"]
 
 
 @pytest.mark.parametrize(
