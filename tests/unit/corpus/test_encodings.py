@@ -24,6 +24,8 @@ OPTIONAL_FIELDS = {
     "hashed": "a leader that ignores it hashes the password itself",
     "is_hash_accepted": "without it, a member only leaves the next passwords to the leader",
 }
+# The same for a field of a JSON format. Without a sample of the clocks, a time is not converted.
+OPTIONAL_KEYS = {"backup manifest": "clock", "read point": "clocks"}
 # The last fields that only earlier versions send. No supported version reads them.
 RETIRED_FIELDS = {"counts_passwords"}
 
@@ -45,6 +47,16 @@ def without_optional_fields(samples: dict[str, Any]) -> dict[str, Any]:
     return {label: {"bytes": data.hex()} for data, label in labels.items()}
 
 
+def without_key(samples: dict[str, Any], key: str) -> dict[str, Any]:
+    """Return the samples of a JSON format as a version without the field `key` has them."""
+    found: dict[str, Any] = {}
+    for label, sample in samples.items():
+        fields = msgspec.json.decode(bytes.fromhex(sample["bytes"]))
+        fields.pop(key, None)
+        found[label] = {"bytes": msgspec.json.encode(fields).hex()}
+    return found
+
+
 def test_encoders_write_the_bytes_of_this_version() -> None:
     recorded, current = CURRENT.read("encodings"), encoders.record()
 
@@ -61,6 +73,8 @@ def test_every_change_since_a_release_has_a_new_version() -> None:
         for formats in (recorded["formats"], current["formats"]):
             messages = formats["peer node message"]
             messages["samples"] = without_optional_fields(messages["samples"])
+            for name, key in OPTIONAL_KEYS.items():
+                formats[name]["samples"] = without_key(formats[name]["samples"], key)
 
         changes = encoders.unversioned_changes(recorded, current)
 
