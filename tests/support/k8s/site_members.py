@@ -126,6 +126,7 @@ class Members:
             incarnation_salt=f"{cluster_id[:8]}/{number}".encode(),
         )
         self.member = self.state = self.leadership = self.callers = self
+        self.cluster_clock = SimpleNamespace(latest_us=self.now_us)
         self.leader = self.steady_leader = _Leader(self)
         self.permit = WritePermit(self.identity.incarnation_salt.hex(), self._untyped)
         self.link: RecordLink | None = None

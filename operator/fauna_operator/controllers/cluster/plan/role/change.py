@@ -422,7 +422,7 @@ def _call(view: View, request: RoleChange, leader: MemberResponse, commit: Commi
         }
         return CallLeader(leader.member_id, call_id, "/cluster/fencing", fencing)
     promotion: PromoteRequest = {
-        **body,  # type: ignore[typeddict-item]  # It lacks the optional key.
+        **body,
         "force": spec.force,
         "prepare": is_preparing,
         "token": spec.token,
