@@ -49,6 +49,7 @@ def test_every_controller_receives_the_policy() -> None:
     assert dict.fromkeys(factories, policy) == received
 
 
+@pytest.mark.slow
 def test_no_module_has_a_mutable_record_or_assigns_to_a_global() -> None:
     found = []
     for module in map(importlib.import_module, MODULES):

@@ -3,6 +3,8 @@
 import asyncio
 from typing import Any
 
+import pytest
+
 from fauna_operator.controllers.archive.model import RANGES_MAX
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model.api.units import epoch
@@ -136,6 +138,7 @@ def test_progress_line_for_cluster_backup_and_restore() -> None:
     assert "Pending" == output.progress({"kind": "FaunaRestore", "spec": {}, "metadata": {}})
 
 
+@pytest.mark.slow
 def test_plugin_knows_healthy_value_of_every_operator_condition() -> None:
     env = new_environment(replicas=3)
     asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))

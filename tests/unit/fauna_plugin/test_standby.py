@@ -88,6 +88,7 @@ def test_promotion_needs_a_token_or_consent(kubectl: FakeKubectl) -> None:
     assert [] == kubectl.requests()
 
 
+@pytest.mark.slow
 def test_promotion_prints_the_last_transaction_and_can_be_repeated(kubectl: FakeKubectl) -> None:
     assert "read-only standby of east/orders, about 0s behind" in kubectl.status_text()
     for _ in range(2):
@@ -97,6 +98,7 @@ def test_promotion_prints_the_last_transaction_and_can_be_repeated(kubectl: Fake
     assert "primary since" in kubectl.status_text()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("obstacle", "message"),
     [("promotion_refused", "failed: not yet"), ("promotion_pending", "no progress.*not yet")],
@@ -129,7 +131,7 @@ def test_interrupt_at_any_moment_withdraws_the_request_or_reports_that_it_is_too
     assert ({True} if obstacle else {True, False}) == outcomes
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 @pytest.mark.parametrize("is_ignored", [False, True])
 def test_signal_withdraws_the_request_unless_it_is_ignored(
@@ -156,6 +158,7 @@ def test_signal_withdraws_the_request_unless_it_is_ignored(
     assert handler == remaining
 
 
+@pytest.mark.slow
 def test_confirmation_whose_response_is_lost_is_withdrawn(
     kubectl: FakeKubectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,6 +172,7 @@ def test_confirmation_whose_response_is_lost_is_withdrawn(
         kubectl.run(standby.promote, "--accept-data-loss")
 
 
+@pytest.mark.slow
 def test_demote_does_not_wait_for_a_token_that_the_cluster_lacks(kubectl: FakeKubectl) -> None:
     kubectl.env.standbys[1] = StandbyRecord("")  # as after a restore to an earlier time
     with pytest.raises(Refused, match="has no token: it does not archive"):

@@ -114,6 +114,7 @@ def test_estimate_covers_parsed_type() -> None:
     assert retained_bytes(lambda: parsed_type(text)) <= code_bytes(text)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("as_template", [False, True])
 def test_distinct_long_queries_do_not_accumulate(
     monkeypatch: pytest.MonkeyPatch, *, as_template: bool

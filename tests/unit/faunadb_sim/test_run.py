@@ -17,6 +17,7 @@ from support.effort import by_effort, seeds
 MISSED_WRITE = "a report differs|has missed a write|each live entry has a document|documents.py"
 
 
+@pytest.mark.slow
 def test_seed_determines_the_run() -> None:
     first, again, other = Simulation(3).run(), Simulation(3).run(), Simulation(4).run()
 

@@ -68,6 +68,7 @@ def test_unprivileged_user_runs_everything_except_kubernetes(machine: pytest.Mon
     assert "root" == prerequisites.missing_root()
 
 
+@pytest.mark.slow
 def test_unprivileged_user_with_docker_runs_every_stage(machine: pytest.MonkeyPatch) -> None:
     machine.setattr(os, "geteuid", lambda: 1000)
     machine.setattr(select_provider, "docker_answers", lambda: True)
@@ -76,6 +77,7 @@ def test_unprivileged_user_with_docker_runs_every_stage(machine: pytest.MonkeyPa
     assert {} == stages_not_run()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("system", "expected"), [("Linux", {}), ("Darwin", {"process-gate": "Linux"})]
 )

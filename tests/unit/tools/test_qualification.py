@@ -100,6 +100,7 @@ def test_resumed_step_repeats_only_the_tests_that_have_not_passed(
     assert (0, []) == run()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("step", "repeated"), [("full", []), ("release", ["long"])])
 def test_repair_restarts_an_unfinished_step_only_if_it_tests_the_release_files(
     checkout: Path, step: str, repeated: list[str]
@@ -116,6 +117,7 @@ def test_required_steps_take_at_most_three_hours() -> None:
     assert sum(STEPS[name].budget_minutes for name in REQUIRED) <= 180
 
 
+@pytest.mark.slow
 def test_interrupted_run_continues_in_a_new_clone(
     checkout: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -131,7 +133,7 @@ def test_interrupted_run_continues_in_a_new_clone(
     assert (0, []) == qualify(clone)
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("path", "repeated"),
     [

@@ -43,6 +43,7 @@ def test_full_tier_runs_every_test_once_whatever_its_markers() -> None:
         assert 1 == count_runs(module, markers, full), (module, markers)
 
 
+@pytest.mark.slow
 def test_qualification_runs_every_extended_test_once() -> None:
     selections = [each for step in STEPS.values() for each in selections_of(step.stages)]
 

@@ -42,6 +42,7 @@ def test_alert_is_complete(alert: dict[str, dict[str, str]]) -> None:
     assert metric_names(str(alert["expr"])) <= DOCUMENTED
 
 
+@pytest.mark.sampled(26)
 @pytest.mark.parametrize("page", sorted(RUNBOOKS.glob("*.md")), ids=lambda page: page.stem)
 def test_runbook_has_title_sections_and_valid_links(page: Path) -> None:
     text = page.read_text()

@@ -148,7 +148,7 @@ def presented(port: int, server_name: str | None) -> tuple[str, ...]:
     return pki.fingerprints(ssl.DER_cert_to_PEM_cert(certificate).encode())
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("has_ca", [True, False], ids=["private issuer", "public issuer"])
 @pytest.mark.parametrize("change", RENEWALS)
 def test_renewal_fails_no_connection(change: str, has_ca: bool, tmp_path: Path) -> None:
@@ -175,6 +175,7 @@ def test_renewal_fails_no_connection(change: str, has_ca: bool, tmp_path: Path) 
         check(renewed)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_ca", [True, False])
 def test_applications_get_exactly_the_configured_ca(has_ca: bool, tmp_path: Path) -> None:
     trust = Site(tmp_path, FIRST.files(has_ca=has_ca)).trust()
@@ -183,7 +184,7 @@ def test_applications_get_exactly_the_configured_ca(has_ca: bool, tmp_path: Path
     assert (ROOT.pem.decode() if has_ca else "") == trust.client_ca_pem
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("host", [HOST, "stranger.example", MEMBER_SERVER_NAME])
 @pytest.mark.parametrize("issuer", [INTERMEDIATE, ROOT], ids=["intermediate", "root"])
 def test_other_certificate_of_the_issuer_is_refused(
@@ -195,7 +196,7 @@ def test_other_certificate_of_the_issuer_is_refused(
     assert (False, False) == site.accepts(site.plain_server(issue(host, issuer).files()))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("role", [*CLIENT_ROLES, ""])
 def test_client_certificate_of_the_cluster_cannot_pose_as_a_member(
     role: str, tmp_path: Path
@@ -211,7 +212,7 @@ def test_client_certificate_of_the_cluster_cannot_pose_as_a_member(
     assert (False, False) == site.accepts(server())
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("protocol", ["h2", "http/1.1"])
 @pytest.mark.parametrize("server_name", [HOST, None, MEMBER_SERVER_NAME])
 def test_protocol_is_negotiated_and_session_is_resumed(

@@ -101,6 +101,7 @@ def test_phase_is_constant_during_an_operation(change: Object) -> None:
     assert ["Updating", "Running"] == seen[seen.index("Updating") :]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "name"), [("Pod", "orders-1"), ("PersistentVolumeClaim", "data-orders-1")]
 )
@@ -121,6 +122,7 @@ def test_refused_member_stalls_the_cluster_across_retries(
     assert "True" == fake_cluster.conditions(env)["Ready"][0]
 
 
+@pytest.mark.slow
 def test_lost_majority_names_the_recovery_and_no_outdated_blocker() -> None:
     env = fake_cluster.new_environment(selfHealing={"maxReplacementsPerHour": 0})
     reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
@@ -197,7 +199,7 @@ def test_refused_job_stalls_its_backup_and_appears_in_the_schedule(
     assert ("", "") == (stall(env.objects["FaunaBackup", name]), schedule_message())
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("job", ["back-validate", "back-restore"])
 def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatch) -> None:
     env, clock = fake_restore.new_environment(replicas=1), itertools.count()
@@ -219,6 +221,7 @@ def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatc
     )
 
 
+@pytest.mark.slow
 def test_restore_waits_for_a_webhook_that_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
     env, clock = fake_restore.new_environment(replicas=1), itertools.count()
     cluster = ClusterReconciler(env, env, (NAMESPACE, NAME), clock=lambda: 1.0 * next(clock))
@@ -320,6 +323,7 @@ def test_oversized_resource_names_the_command() -> None:
     assert f"edit faunacluster {NAME}" in stall(env.objects[names.KIND, NAME])
 
 
+@pytest.mark.slow
 def test_role_change_reports_its_refused_finalizer(monkeypatch: pytest.MonkeyPatch) -> None:
     env = role_changes.new_standby()
     role_changes.settle(env)
@@ -336,6 +340,7 @@ def test_role_change_reports_its_refused_finalizer(monkeypatch: pytest.MonkeyPat
     role_changes.tick_until(env, "over", "Completed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "field"),
     [("PodDisruptionBudget", "podDisruptionBudget"), ("NetworkPolicy", "networkPolicy")],

@@ -265,7 +265,7 @@ def test_no_field_leads_out_of_the_namespace(
         assert "maxLength" in schema, f"{path} needs a maxLength"
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [TRAVERSAL, pytest.param(LARGE, id="large"), *EXTENDED])
 @pytest.mark.parametrize("part", ["labels", "annotations"])
 def test_no_label_or_annotation_breaks_a_reconciler(
@@ -286,6 +286,7 @@ def test_no_label_or_annotation_breaks_a_reconciler(
         assert (key, []) == (key, tap.wire.violations)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("bootstrapped", [False, True])
 def test_huge_member_id_in_a_stored_identity_is_not_enumerated(
     world: RestoreEnvironment, bootstrapped: bool

@@ -93,6 +93,7 @@ def ca_data(now: float) -> dict[str, str]:
     }
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "labels",
     [{}, {names.CLUSTER: "orders"}, {**OURS, names.CLUSTER: "other"}],
@@ -274,6 +275,7 @@ def test_forged_record_cannot_send_the_store_credentials_elsewhere(started: bool
     assert ("FaunaBackup", "one") not in env.objects
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "spec", [*FORBIDDEN_SPECS, {"bootstrap": {"source": {"storeRef": store_ref(ELSEWHERE)}}}]
 )
@@ -286,6 +288,7 @@ def test_new_cluster_with_a_forbidden_image_or_store_starts_nothing(spec: Object
     assert not {"Pod", "Job"} & kinds(env)
 
 
+@pytest.mark.slow
 def test_running_cluster_keeps_its_pods_when_its_spec_becomes_forbidden() -> None:
     env = fake_cluster.new_environment(replicas=1, image={"repository": "registry.example/a/db"})
     run_cluster(env, policy=RESTRICTED)

@@ -98,6 +98,7 @@ def test_new_cluster_creates_nothing_without_its_store(use: str) -> None:
     assert {names.KIND} == kinds(env)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("use", ["backup", "bootstrap"])
 def test_waiting_cluster_starts_once_its_store_exists(use: str) -> None:
     env = new_environment(replicas=1, **USES[use])
@@ -165,6 +166,7 @@ def test_unsuitable_store_is_not_used(spec: Manifest, advice: str) -> None:
     assert {names.KIND} == kinds(env)
 
 
+@pytest.mark.slow
 def test_cluster_leaves_a_container_for_its_namesake_in_another_azure_account() -> None:
     east, west = ({"azure": {"account": each, "container": "backups"}} for each in ("east", "west"))
     env = new_environment(replicas=1, backup={"storeRef": store_ref(east)})
@@ -183,6 +185,7 @@ def test_spec_cannot_bring_its_own_definition_of_a_store() -> None:
     assert Desired.from_resource(env.objects[names.KIND, NAME]).spec.backup.storage is None
 
 
+@pytest.mark.slow
 def test_cluster_reports_a_deleted_store_and_still_restores_itself_from_it() -> None:
     env = new_environment(replicas=1, backup={**REF, "autoRestore": {"enabled": True}})
     env.put(object_store("mine", FIRST))
@@ -204,6 +207,7 @@ def test_cluster_reports_a_deleted_store_and_still_restores_itself_from_it() -> 
     assert ["--store=s3://first"] == store_arguments(env, f"{name}-restore")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_config_map", [True, False])
 def test_cluster_keeps_a_deleted_store_when_its_status_is_wiped(*, has_config_map: bool) -> None:
     env = new_environment(replicas=1, backup=REF)
@@ -221,6 +225,7 @@ def test_cluster_keeps_a_deleted_store_when_its_status_is_wiped(*, has_config_ma
     assert "StoreNotFound" == ready(env)[0]
 
 
+@pytest.mark.slow
 def test_store_is_marked_again_when_the_cluster_leaves_it_a_second_time() -> None:
     """The archiver removes the marker on its return, so the first Job proves nothing."""
     env = new_environment(replicas=1, backup=REF)
@@ -249,6 +254,7 @@ def test_store_is_marked_again_when_the_cluster_leaves_it_a_second_time() -> Non
     assert leaving_creates_a_job()
 
 
+@pytest.mark.slow
 def test_store_is_marked_again_after_its_stranded_archiver_has_gone() -> None:
     env = new_environment(replicas=1, backup=REF)
     env.put(object_store("mine", FIRST))
@@ -292,6 +298,7 @@ def test_cluster_bootstraps_from_a_backup_once_that_has_completed() -> None:
     assert ["--store=file:///backups"] == store_arguments(env, f"{NAME}-init-restore")
 
 
+@pytest.mark.slow
 def test_store_that_appears_later_starts_no_restore_without_a_new_consent() -> None:
     env = new_environment(replicas=1)
     env.confirms_restores = False

@@ -124,6 +124,7 @@ def started(nodes: int = 6, capacity: int = 100) -> Operator:
     return operator
 
 
+@pytest.mark.slow
 def test_change_of_a_healthy_cluster_takes_at_most_15_requests() -> None:
     operator = started()
     written = len(operator.env.log)
@@ -136,6 +137,7 @@ def test_change_of_a_healthy_cluster_takes_at_most_15_requests() -> None:
     assert [] == operator.env.log[written:]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_member_down", [False, True])
 def test_reads_do_not_depend_on_the_number_of_nodes_or_clusters(is_member_down: bool) -> None:
     alone, crowded = started(nodes=6), started(nodes=100)
@@ -178,6 +180,7 @@ def test_nodes_are_listed_again_when_the_resync_is_overdue() -> None:
     assert 6 + 3 == operator.env.returned["Node"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("in_list", "now", "is_replaced"),
     [(None, "n2", False), (None, "renamed", False), ("n2", None, True)],
@@ -247,7 +250,7 @@ def unschedulable(situation: str) -> Operator:
     return operator
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("situation", ["new", "resumed", "replacing", "growing"])
 def test_cluster_that_waits_for_the_scheduler_is_idle_until_a_pod_changes(situation: str) -> None:
     operator = unschedulable(situation)
@@ -263,6 +266,7 @@ def test_cluster_that_waits_for_the_scheduler_is_idle_until_a_pod_changes(situat
     assert ("True", "AllMembersReady") == conditions(operator.env)["Ready"]
 
 
+@pytest.mark.slow
 def test_late_error_of_the_provisioner_is_reported_without_a_change_of_the_pod() -> None:
     operator = started()
     env = operator.env

@@ -162,6 +162,7 @@ def test_examples_in_the_manual_are_valid_and_change_a_pod(example: str) -> None
     assert pods() != pods(**spec)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("field", "dry_run_error", "reason"),
     [

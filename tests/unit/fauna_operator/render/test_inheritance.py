@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import names
 from fauna_operator.render.inheritance import inherited, with_inherited
@@ -9,6 +11,7 @@ from support.k8s.fake_cluster import NAME, NAMESPACE, converge, new_environment
 from support.k8s.rendered_pods import cluster, workloads
 
 
+@pytest.mark.slow
 def test_entries_are_added_changed_and_removed_without_a_restart() -> None:
     env = new_environment(inheritedMetadata={"labels": {"team": "a"}, "annotations": {"n": "a"}})
     env.put(

@@ -123,6 +123,7 @@ def test_operator_does_what_was_predicted(seed: int) -> None:
         assert expected == actual, change
 
 
+@pytest.mark.slow
 def test_new_members_are_not_named_like_removed_read_replicas() -> None:
     env = started(replicas=5, maxVoters=3)
     env.edit(replicas=3)
@@ -133,6 +134,7 @@ def test_new_members_are_not_named_like_removed_read_replicas() -> None:
     assert {6} == numbers(forecast["members"], "Add") == numbers(forecast["volumes"], "Create")
 
 
+@pytest.mark.slow
 def test_pending_successor_of_a_hibernated_cluster_is_no_voter() -> None:
     env = started()
     for change in ({"scheduling": {"nodeSelector": {"pool": "none"}}}, {"hibernated": True}):
@@ -169,6 +171,7 @@ def test_text_lists_the_moves_and_their_effect() -> None:
     ] == lines
 
 
+@pytest.mark.slow
 def test_successor_that_has_waited_for_a_node_counts_as_a_copy() -> None:
     env = started(replicas=1)
     env.edit(scheduling={"nodeSelector": {"pool": "typo"}})
@@ -245,7 +248,7 @@ def test_restart_outside_the_window_is_listed_with_its_wait() -> None:
 
 
 @pytest.mark.parametrize("tag", ["level3", "0.5.0"])
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 def test_downgrade_to_an_image_that_has_run_or_names_its_version_is_refused(tag: str) -> None:
     env = running(replicas=1, image={"tag": "level3"})
     env.edit(image={"tag": "level4"})

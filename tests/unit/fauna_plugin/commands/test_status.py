@@ -48,7 +48,7 @@ def put_lease(plugin: Plugin, age_s: float, holder: str = "pod", watched: str = 
     plugin.put(**{f"{staleness.LEASE}/first": lease})
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [("orders",), ()], ids=["one", "all"])
 @pytest.mark.parametrize(
     ("lease", "later", "warning"),
@@ -134,6 +134,7 @@ def test_status_without_name_lists_clusters_in_namespace(plugin: Plugin) -> None
     ] == plugin.kubectl_calls()[0]
 
 
+@pytest.mark.slow
 def test_status_of_a_hibernated_cluster_does_not_wait_and_names_resume(plugin: Plugin) -> None:
     put_cluster(plugin, "Hibernated", hibernated=True)
 

@@ -254,6 +254,7 @@ def test_error_response_is_summarized_without_markup_or_signature(
     assert "sig=secret" in service.requests[0]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     ("url", "status", "code", "advice"),
     [

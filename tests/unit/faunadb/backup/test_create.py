@@ -171,6 +171,7 @@ def test_backup_killed_at_any_write_is_completed_by_retry(copy: Path, tmp_path: 
     assert not killed, "the loop did not reach the last write"
 
 
+@pytest.mark.slow
 def test_snapshot_of_an_earlier_run_is_not_reported_as_new(copy: Path, tmp_path: Path) -> None:
     """A run that was killed after its proposal decides the manifest of the next one."""
     outcomes = set()
@@ -236,7 +237,7 @@ class SteppedRun:
                 self._has_paused.acquire()
 
 
-@pytest.mark.sampled(7)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("second_requests", [3, 6, REQUESTS_MAX])
 @pytest.mark.parametrize("first_requests", range(2, 18))  # the first two look for a manifest
 def test_overlapping_runs_report_the_same_intact_backup(

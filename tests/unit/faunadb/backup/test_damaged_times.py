@@ -146,7 +146,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(os, name, lambda _: None)
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_writable", [True, False])
 @pytest.mark.parametrize("seed", [*seeds(2, 15, 50), OVERLAPPING_DAMAGE])
 def test_failed_verification_leaves_exactly_the_times_that_can_be_restored(

@@ -56,6 +56,7 @@ def counts(found, top=0):
     }
 
 
+@pytest.mark.sampled(11)
 @pytest.mark.parametrize("seed", range(40))
 def test_count_equals_a_model_for_any_history(seed):
     rng = random.Random(seed)

@@ -87,7 +87,7 @@ def store(tmp_path: Path) -> Store:
     return Store(key_folder(tmp_path))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("forgery", FORGERIES)
 def test_added_object_is_reported_and_changes_no_conclusion(store: Store, forgery: str) -> None:
     def conclusions() -> object:
@@ -169,6 +169,7 @@ def test_oversized_record_is_refused_and_can_be_deleted(tmp_path: Path) -> None:
     assert [] == list(raw.list(""))
 
 
+@pytest.mark.sampled(10)
 @pytest.mark.parametrize("seed", range(40))
 def test_forged_segments_neither_extend_nor_divert_an_archive(store: Store, seed: int) -> None:
     random, objects, folder = Random(seed), store.open(), store.folder

@@ -138,6 +138,7 @@ def test_random_part_with_valid_digest_raises_only_corrupt() -> None:
             unpack(part, block)
 
 
+@pytest.mark.slow
 def test_copy_is_read_in_batches_without_state_metadata(tmp_path: Path) -> None:
     """Values larger than a batch and the keys next to the metadata are each returned once."""
     pairs = [(b"d%02d" % n, b"x" * (3_000_000 if n % 3 else 6_000_000)) for n in range(6)]

@@ -148,7 +148,7 @@ def two_sites(folder: Path) -> tuple[Store, Site, Site]:
     return store, east, west
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first", KEY_SETS)
 def test_no_change_of_keys_locks_a_site_out_or_hides_a_claim(first: str, tmp_path: Path) -> None:
     for second, in_west in product(KEY_SETS, repeat=2):

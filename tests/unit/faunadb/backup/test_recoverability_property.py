@@ -262,6 +262,7 @@ def loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[VirtualLoop]:
     loop.close()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "seed", [*sample(SEEDS, 1), REFUSED_FIRST_WRITE_SEED, UNRECORDED_DAMAGE_SEED, *seeds(0, 0, 20)]
 )

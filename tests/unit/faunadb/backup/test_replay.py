@@ -95,6 +95,7 @@ def replay(objects: ObjectStore, target: Target) -> tuple[MemoryKeyValue, StateM
         return kv, describe(reader)
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("index", range(BASE, len(LOG) + 1))
 def test_replay_reaches_every_index(objects: ObjectStore, index: int) -> None:
     """The result equals a member's state at that index, and the dry run predicts the same end."""

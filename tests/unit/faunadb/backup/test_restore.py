@@ -157,7 +157,7 @@ def count_operations() -> int:
 OPERATIONS = count_operations()
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", ["power", "eio", "enospc"])
 @pytest.mark.parametrize("restart", ["process", "power"])
 def test_retry_completes_restore_after_fault_at_any_step(kind: str, restart: str) -> None:

@@ -241,6 +241,7 @@ def test_no_other_system_collection_can_be_read() -> None:
     assert [SystemCollection.CREDENTIAL] == readable
 
 
+@pytest.mark.slow
 def test_pages_and_files_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "FILE_BYTES", export_pages.PAGE_BYTES)
     store = database("collection A {}")

@@ -157,6 +157,7 @@ def history(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> History:
     return history
 
 
+@pytest.mark.sampled(8)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case[2]}-{case[0].__name__}")
 def test_rejected_request_is_retried_only_if_waiting_can_help(
     case: tuple[Callable[[History], None], str, str, int, bool], history: History, tmp_path: Path

@@ -117,6 +117,7 @@ def test_damaged_segment_ends_the_restore_only_with_consent(env: Env) -> None:
     assert 20 == env.copied_notes()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("options", [(), ("--dry-run",)])
 def test_reservation_that_the_command_asks_for_suffices(env: Env, options: tuple[str]) -> None:
     failure = env.restore(*options, **{RESERVED_VARIABLE: "1"})

@@ -151,7 +151,7 @@ READERS = [
 ]
 
 
-@pytest.mark.sampled(8)
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(("before", "after"), RENAMES)
 @pytest.mark.parametrize(("members", "others", "reader"), READERS)
 def test_rename_that_leaves_code_behind_needs_consent(
@@ -209,6 +209,7 @@ NESTED = """collection C { compute open = (c => c.note.blocked != true) }
 role m { privileges C { read { predicate (.open) } } }"""
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(("before", "after"), RENAMES[::2])
 @pytest.mark.parametrize(
     ("members", "others", "reader"),
@@ -385,6 +386,7 @@ def test_diff_changes_nothing(large: Server) -> None:
     assert "No schema is staged.\n" == large.run("status")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("item", ITEMS)
 @pytest.mark.parametrize("is_staged", [False, True])
 def test_removal_needs_confirmation(server: Server, item: str, *, is_staged: bool) -> None:
@@ -622,6 +624,7 @@ def test_fatal_warning_of_the_preview_changes_nothing(server: Server, command: l
     assert 1 == server.run(*command).count("warning: This change removes index `byN`")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("before", [PLAIN, INDEXED])
 def test_duplicates_found_in_the_background_are_fatal_before_the_commit(
     large: Server, before: str

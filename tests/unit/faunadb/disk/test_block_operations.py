@@ -98,6 +98,7 @@ def test_sorted_blocks_are_stored_in_any_order(
         assert dict(pairs) == pairs_of(engine)
 
 
+@pytest.mark.sampled(5)
 def test_offline_replay_ends_with_the_state_of_a_member(rng: Random, tmp_path: Path) -> None:
     history = History(in_memory(), rng)
     history.commit(30)

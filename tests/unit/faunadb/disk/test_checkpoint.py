@@ -159,6 +159,7 @@ def run_failures(machine: Machine, fail: Callable[[Machine], None]) -> None:
         machine.start()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.generated
 @pytest.mark.parametrize("machine", seeds(1, 3), indirect=True)
 @pytest.mark.parametrize("fail", [lose_power, crash_then_lose_power, fail_sync])
@@ -240,6 +241,7 @@ def test_cleared_pin_is_reported_at_the_next_checkpoint(machine: Machine) -> Non
         machine.finish_checkpoints()
 
 
+@pytest.mark.slow
 def test_file_stops_growing_if_commits_wait_for_a_slow_disk(machine: Machine) -> None:
     checkpoints = machine.member.opened.checkpoints
     machine.finish_checkpoints()

@@ -41,7 +41,7 @@ def member(tmp_path: Path) -> Iterator[StoredMember]:
     files.close()
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "verified"), [("SIGBUS", True), ("SIGABRT", True), ("SIGKILL", False)]
 )

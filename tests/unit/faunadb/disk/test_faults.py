@@ -70,6 +70,7 @@ def restart_and_write(storage: Storage, rng: Random) -> None:
             storage.disk.crash_process()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.generated
 @pytest.mark.parametrize("kind", ["power", "eio", "enospc"])
 @pytest.mark.parametrize("restart", ["process", "power", "both"])

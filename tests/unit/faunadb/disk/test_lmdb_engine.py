@@ -148,7 +148,7 @@ def test_scan_of_empty_state_returns_nothing(any_engine: LmdbEngine | SimEngine)
         assert [] == list(reader.scan(b"", b"z", reverse=True))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 5, 100])
 def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None:
     with engine.write() as writer:
@@ -255,6 +255,7 @@ def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> 
         hash_state(damaged)
 
 
+@pytest.mark.slow
 def test_lmdb_reads_every_state_that_passes_the_integrity_check(
     engine: LmdbEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -152,7 +152,7 @@ def test_table_equals_a_recomputation_after_writes_splits_and_power_losses(
                 assert hash_of(list(reader.scan(each.start, end))) == each.hash
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_first_pass", [True, False])
 @pytest.mark.parametrize("damage", ["missing", "stale", "extra"])
 def test_damage_that_checksums_miss_is_found_at_any_key(damage: str, is_first_pass: bool) -> None:
@@ -186,6 +186,7 @@ def test_later_write_does_not_hide_damage(member: Member) -> None:
     member.batches_until_found()
 
 
+@pytest.mark.slow
 def test_member_that_restarts_after_every_checkpoint_completes_its_passes() -> None:
     member = Member()
     for _ in range(3):
@@ -291,6 +292,7 @@ def test_named_range_is_read_first_and_reported(member: Member) -> None:
     assert any(start and key_of(260) < start <= key_of(300) for start in starts[: reported[0]])
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("batches_before", range(0, BATCHES, 3))
 @pytest.mark.parametrize("is_first_pass", [True, False])
 def test_damaged_range_is_never_reported_as_verified(

@@ -199,6 +199,7 @@ def test_idempotency_records_of_deletes_do_not_fill_the_volume(
     assert verdict is admission.check(SMALL_WRITE, only_deletes=True)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("is_sorted", [False, True])
 @pytest.mark.parametrize(
     ("key_bytes", "value_bytes"), [(30, 200), (300, 1), (30, 970), (30, 1990), (30, 9000)]

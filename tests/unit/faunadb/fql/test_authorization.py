@@ -466,7 +466,7 @@ def test_privilege_without_actions_does_not_fail_validation(store: Store) -> Non
     store.data("Function.create({ name: 'f', role: 'bare', body: '() => 1' })", "server")
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["server", "server-readonly"])
 def test_schema_endpoints_hide_roles_and_keys_from_server_keys(store: Store, who: str) -> None:
     store.data("Key.create({ id: 987654, role: 'developer' })")

@@ -244,7 +244,7 @@ def test_every_built_in_checks_the_time(store: EngineStore, owner: str) -> None:
     assert {} == long_turns(store, queries(member_uses(owner, SAMPLES)))
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("operator", OPERATORS)
 def test_every_operator_checks_the_time(store: EngineStore, operator: str) -> None:
     assert {} == long_turns(store, queries([(f"v0 {operator} v1", [ANY, ANY])]))

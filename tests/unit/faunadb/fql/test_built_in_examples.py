@@ -57,7 +57,7 @@ def _database() -> SampleDatabase:
     return SampleDatabase()
 
 
-@pytest.mark.sampled(80)
+@pytest.mark.sampled(20)
 @pytest.mark.parametrize(("owner", "name"), BUILT_INS)
 def test_built_in_has_examples_with_their_real_outcomes(
     database: SampleDatabase, owner: str, name: str

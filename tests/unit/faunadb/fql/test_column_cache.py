@@ -212,6 +212,7 @@ def test_comparison_finds_a_missed_write(monkeypatch):
         compare_reports(0, "warm", 100)
 
 
+@pytest.mark.slow
 def test_comparison_finds_a_wrong_kernel(monkeypatch):
     monkeypatch.setitem(kernels.COMPARISONS, ">", kernels.COMPARISONS[">="])
 

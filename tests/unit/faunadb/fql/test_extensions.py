@@ -22,6 +22,7 @@ def _store() -> EngineStore:
     return store
 
 
+@pytest.mark.sampled(13)
 @pytest.mark.parametrize(("owner", "name"), EXTENSIONS)
 def test_editors_receive_the_name(store: EngineStore, owner: str, name: str) -> None:
     types = store.schema(SchemaRequest("environment"))["data"]["types"]

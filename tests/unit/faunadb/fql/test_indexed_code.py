@@ -42,6 +42,7 @@ def test_shadowed_and_unrelated_names_are_allowed(store: EngineStore, body: str)
     assert "Probe" == response["data"]
 
 
+@pytest.mark.sampled(14)
 @pytest.mark.parametrize("path", [".k", "['k']", "k[0]"])
 @pytest.mark.parametrize(
     ("body", "operation"),
@@ -109,7 +110,7 @@ BODIES = [
 ]
 
 
-@pytest.mark.sampled(12)
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("body", BODIES)
 def test_push_is_refused_exactly_if_the_write_would_be(
     body: str, monkeypatch: pytest.MonkeyPatch

@@ -39,7 +39,7 @@ def steps_of(text: str) -> int:
     return budget.spent
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("fold", FOLDS)
 def test_fold_takes_linear_steps(fold: str) -> None:
     """Every copied element is charged, so the steps measure the copying."""

@@ -135,7 +135,7 @@ def runner() -> Iterator[ExampleRunner]:
         yield ExampleRunner(sql)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("page", ["reference/fql.md", "how-to/queries.md"])
 def test_examples_on_the_sample_data_have_the_shown_results(
     runner: ExampleRunner, page: str

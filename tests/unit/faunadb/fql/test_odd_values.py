@@ -102,7 +102,7 @@ def calls(receiver: str, name: str, overload: Overload) -> Iterator[str]:
             yield f"({receiver}).{name}({', '.join(arguments)})"
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("receiver", "table"), TABLES, ids=[text for text, _ in TABLES])
 def test_edge_case_arguments_raise_no_internal_error(
     database: RealStore, receiver: str, table: Any

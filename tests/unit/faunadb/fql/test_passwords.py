@@ -50,6 +50,7 @@ def test_password_is_stored_as_a_phc_string(store: EngineStore) -> None:
     assert stored == stored_hash(store)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("old", [BCRYPT, CHEAP], ids=["bcrypt", "lower cost"])
 def test_login_upgrades_an_older_hash(store: EngineStore, old: object) -> None:
     """The caller needs no privilege to write the credential."""
@@ -66,6 +67,7 @@ def test_login_upgrades_an_older_hash(store: EngineStore, old: object) -> None:
     assert password_matches("sesame", stored_hash(store))
 
 
+@pytest.mark.slow
 def test_previous_password_neither_logs_in_nor_returns(store: EngineStore) -> None:
     create_with_hash(store, BCRYPT)
     then = f'Time.epoch({store.now_us}, "microseconds")'

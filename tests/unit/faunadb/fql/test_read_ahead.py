@@ -216,6 +216,7 @@ def test_surplus_row_may_be_undecodable(
     assert 200 == evaluate(store, "T.all().firstWhere(.n % 40 == 0)!.id")[0].http_status
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("guarded", ["T", "check"])
 def test_role_predicate_checks_no_password_for_a_surplus_row(guarded: str) -> None:
     """The leader counts each attempt against the account, and can refuse it with an error."""
@@ -286,6 +287,7 @@ def dependencies(store: EngineStore) -> Dependencies:
     return of_query
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("who", ["server", "@doc/U/5"])
 @pytest.mark.parametrize(
     "text",

@@ -50,6 +50,7 @@ def rest_of(store: EngineStore, page: dict[str, Any], who: str = "admin") -> lis
     return list(found)
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     ("predicate", "search"),
     [

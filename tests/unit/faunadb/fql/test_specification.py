@@ -11,7 +11,7 @@ pytestmark = pytest.mark.usefixtures("small_batches")
 CASES = [pytest.param(topic, case, id=name) for name, topic, case in load()]
 
 
-@pytest.mark.sampled(372)
+@pytest.mark.sampled(93)
 @pytest.mark.parametrize(("topic", "case"), CASES)
 def test_case(topic: Topic, case: Case) -> None:
     on_deep_stack(lambda: check(case, topic, RealStore(), fake_random_bytes()))

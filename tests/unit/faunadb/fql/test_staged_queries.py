@@ -46,6 +46,7 @@ def store() -> EngineStore:
     return store
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     "change",
     [

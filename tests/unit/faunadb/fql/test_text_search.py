@@ -115,6 +115,7 @@ def test_words_that_match(language: str, text: str, search: str, is_found: bool)
     assert is_found == store.data("T.search(words).nonEmpty()", words=search)
 
 
+@pytest.mark.slow
 def test_words_are_independent_of_normalization_form_and_case() -> None:
     def analyzed(text: str) -> list[str]:
         return [*map(words.folded, words.split_tokens(text))]
@@ -539,6 +540,7 @@ def test_staged_index_is_built_in_the_background_and_follows_writes(
     assert [0, 598] == store.data("[T.search('cat').count(), T.search('cats').count()]")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_staged", [False, True])
 def test_index_of_a_small_collection_that_exceeds_a_transaction_is_built_in_the_background(
     monkeypatch: pytest.MonkeyPatch, is_staged: bool

@@ -27,7 +27,7 @@ MAPPINGS = {
 CASED_PLANES = "".join(map(chr, (*range(0xD800), *range(0xE000, 0x20000))))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MAPPINGS)
 def test_every_character_has_its_recorded_mapping(name: str) -> None:
     """Indexes store these results, so the digests must never change."""
@@ -78,7 +78,7 @@ OPERATIONS: dict[str, tuple[Callable[[str], object], str]] = {
 }
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", OPERATIONS)
 def test_operation_has_its_recorded_result_for_all_code_points(name: str) -> None:
     operation, digest = OPERATIONS[name]
@@ -119,6 +119,7 @@ def test_stemmers_have_their_recorded_results() -> None:
     assert "8fd57a6c37b401e9" == digest_of(stems)
 
 
+@pytest.mark.slow
 def test_table_has_the_characters_of_its_version() -> None:
     unassigned = set(code_points_with(lambda char: unicodedata.category(char) == "Cn"))
 
@@ -126,6 +127,7 @@ def test_table_has_the_characters_of_its_version() -> None:
     assert all(map(is_unassigned, map(chr, (0x378, 0x1C89, 0x1E030, sys.maxunicode))))
 
 
+@pytest.mark.slow
 def test_later_character_is_left_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here the capital Ä counts as later, so that ä has no upper case either."""
     monkeypatch.setattr(unicode, "_RUN_ENDS", (ord("Ä"), ord("Ä") + 1))

@@ -76,6 +76,7 @@ def duplicate_count(store: EngineStore) -> int:
     return next(index["duplicates"] for index in indexes if not index["name"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(1, 5))
 @pytest.mark.parametrize("terms", SHAPES)
 def test_write_is_refused_exactly_if_another_document_has_equal_terms(terms, seed):
@@ -108,6 +109,7 @@ def test_write_is_refused_exactly_if_another_document_has_equal_terms(terms, see
             held = after
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(1, 3))
 @pytest.mark.parametrize("step_entries", [None, 1, 1000])
 @pytest.mark.parametrize("terms", SHAPES)

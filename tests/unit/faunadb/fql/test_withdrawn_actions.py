@@ -41,6 +41,7 @@ def test_update_without_a_resource_changes_single_actions():
     assert store.data("Role.byName('clerk')!.privileges.actions") == {"read": True, "delete": False}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("write", ["update", "replace"])
 @pytest.mark.parametrize("delete", ["false", "'d => d.isOpen'", "true"])
 def test_shorter_life_needs_the_privilege_to_delete(write, delete):

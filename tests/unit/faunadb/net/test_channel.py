@@ -244,7 +244,7 @@ class SharedLink:
             channel.data_received(bytes(data))
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("burst", [0, 2 * MB])
 @pytest.mark.parametrize("round_trip_s", [0.0, 0.15])
 @pytest.mark.parametrize(("count", "megabits"), [(1, 20), (2, 20), (4, 20), (2, 100)])

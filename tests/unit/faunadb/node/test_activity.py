@@ -176,6 +176,7 @@ def test_errors_include_refusals_and_timeouts(hosts):
     assert 1 == shape.evaluations
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("is_forwarded", [False, True])
 @pytest.mark.parametrize("moment", range(4))
 def test_cancelled_write_reports_whether_it_was_applied(hosts, is_forwarded, moment):

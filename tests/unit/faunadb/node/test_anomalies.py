@@ -25,6 +25,7 @@ def one() -> Host:
     return Cluster(1).elect()
 
 
+@pytest.mark.slow
 def test_write_reported_as_not_done_is_not_applied_by_retry() -> None:
     """The first attempt's response must not be returned if a retry can get a different result."""
     cluster = Cluster(3)
@@ -88,6 +89,7 @@ def test_only_one_write_is_first_in_index_ordered_by_transaction_time(one: Host)
     assert ["fast"] == [data(outcome) for outcome in slow]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("field", "found_later"), [("ts", ["slow"]), ("committed", ["slow"]), ("began", [])]
 )
@@ -181,6 +183,7 @@ def test_failed_index_does_not_block_writes(one: Host) -> None:
     execute("A.byId(1)!.delete()")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("words", ["d.text.splitRegex(' +')", "d.text.split(' ').map(w => w + '')"])
 def test_expensive_indexed_field_is_computed_only_in_workers(one: Host, words: str) -> None:
     """A regex cannot be interrupted, and a long text takes too many steps for the event loop."""

@@ -211,6 +211,7 @@ WRITES = (
 )
 
 
+@pytest.mark.slow
 def test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries() -> None:
     """Every pair of writes changes a document between the evaluation of a step and its commit."""
     leader = start()
@@ -279,6 +280,7 @@ def test_part_is_not_proposed_before_the_previous_one_has_committed(in_parts: Ho
     assert last + 1 == in_parts.member.core.last.index
 
 
+@pytest.mark.slow
 def test_writes_between_the_parts_of_a_step_leave_no_wrong_entries(in_parts: Host) -> None:
     pairs = list(product(WRITES, WRITES))
     texts = [
@@ -474,6 +476,7 @@ def add_build(monkeypatch: pytest.MonkeyPatch) -> Callable[..., Caller]:
     return add
 
 
+@pytest.mark.slow
 def test_stuck_builds_of_one_tenant_do_not_delay_another(add_build: Callable[..., Caller]) -> None:
     leader = Cluster(1).elect()
     leader.workers.holds_builds = True

@@ -69,7 +69,7 @@ def visited_keys(host: Host, text: str, *, in_worker: bool = False) -> int:
     return len(visited)
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("start", "in_worker"),
     [("", False), ("", True), ("Log.create({})\n", False), (LONG_WRITE, True)],
@@ -108,7 +108,7 @@ def test_new_leader_skips_deletions_before_its_first_write() -> None:
     assert second < first / 10
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(5))
 def test_delayed_reads_return_their_own_snapshots(
     host: Host, monkeypatch: pytest.MonkeyPatch, seed: int
@@ -131,7 +131,7 @@ def test_delayed_reads_return_their_own_snapshots(
         assert READS[text](snapshot) == value(outcome), text
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(5))
 def test_dead_ranges_never_change_what_a_long_write_sees(
     host: Host, monkeypatch: pytest.MonkeyPatch, seed: int

@@ -205,6 +205,7 @@ def random_statement(rng: random.Random) -> str:
     )
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(2, 30))
 def test_stored_entries_equal_those_of_the_documents(
     seed: int, monkeypatch: pytest.MonkeyPatch
@@ -345,7 +346,7 @@ def test_unique_checks_of_one_commit_share_a_limit(monkeypatch: pytest.MonkeyPat
     assert 200 == world.write(creation.format(2, OPENING), "worker").http_status
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("condition", ["true", "e.t >= e.from"], ids=["query", "only the commit"])
 @pytest.mark.parametrize(("character", "is_refused"), [("a", False), ("\u00e9", True)])
 def test_sort_keys_count_against_the_size_of_the_transaction(
@@ -398,6 +399,7 @@ def test_transaction_time_and_the_time_of_the_snapshot_get_an_entry_each(place: 
     assert [1, 1] == world.data("E.all().first()!.t.map(t => E.by(t).count())")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize(
     ("body", "expected"),
@@ -424,6 +426,7 @@ def test_limits_of_the_commit_are_the_same_in_every_place(
     world.check()
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     ("use", "needs_time"),
     [
@@ -490,7 +493,7 @@ def test_steps_at_the_commit_count_against_the_size_of_the_transaction(
     assert "Transaction exceeded limit" in response.summary
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("aggregates", ["", ', aggregates: [{kind: "count"}]'])
 def test_entries_that_only_the_commit_finds_count_against_the_size(aggregates: str) -> None:
     terms = 'terms: [{field: "c", mva: true}, {field: "n", mva: true}]'
@@ -505,6 +508,7 @@ def test_entries_that_only_the_commit_finds_count_against_the_size(aggregates: s
     assert "Transaction exceeded limit" in response.summary
 
 
+@pytest.mark.slow
 def test_each_computed_field_counts_against_the_size_of_the_transaction() -> None:
     names = [f"c{number}" for number in range(50)]
     terms = json.dumps([{"field": name} for name in names])
@@ -565,6 +569,7 @@ def start_large_write(world: World) -> list[Any]:
     return outcomes
 
 
+@pytest.mark.slow
 def test_commit_of_many_documents_takes_steps_and_holds_only_writes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

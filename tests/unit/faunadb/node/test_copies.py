@@ -98,7 +98,7 @@ def test_lost_result_does_not_stop_the_repair() -> None:
     assert 1 == len(repair.sources)
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("successor_id", [1, 2, 3, 4])
 @pytest.mark.parametrize("failures", [0, 2, 3])
 def test_new_leader_adopts_the_running_transfer(successor_id: int, failures: int) -> None:

@@ -123,6 +123,7 @@ def changed(prefix: bytes, **fields: Any) -> dict[bytes, bytes]:
     return state | {key: mvcc.encode_version(mvcc.decode_fields(state[key], None) | fields, None)}
 
 
+@pytest.mark.slow
 def test_valid_backup_serves_all_queries_of_the_tenant() -> None:
     shared = SharedCluster()
     shared.load(source_state())
@@ -187,7 +188,7 @@ def test_index_of_two_collections_is_refused() -> None:
         SharedCluster().load(state | {other: changed(NOTE, name="Other")[key]})
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("lives", "expected"),
     [
@@ -214,6 +215,7 @@ def test_schema_that_was_too_large_at_any_time_is_refused(
     assert expected == attempt(state)
 
 
+@pytest.mark.slow
 def test_definition_with_a_repeated_field_is_refused() -> None:
     key = keys.document_prefix(1, SystemCollection.ROLE, 9) + keys.suffix(1)
     name = b"\xa4name\xa1r"
@@ -222,6 +224,7 @@ def test_definition_with_a_repeated_field_is_refused() -> None:
     assert "refused" == attempt(source_state() | {key: b"\x01\x82" + name * 2})
 
 
+@pytest.mark.slow
 def test_history_removal_passes_a_database_whose_schema_it_cannot_load() -> None:
     marker = min(key for key in source_state() if key.startswith(keys.schema_prefix(1)))
     huge = mvcc.encode_version(bytes(KEYS_ON_LOOP * BYTES_PER_KEY), None)
@@ -261,7 +264,7 @@ def test_index_entry_with_the_commit_time_is_no_deeper_than_a_document(
     assert outcome == shared.run("Deep.create({}); 0", "bank")
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("ending", [bytes(1), b"\xff" * 8], ids=["first", "last"])
 @pytest.mark.parametrize("own_versions", [1, 25])
 def test_history_removal_passes_keys_that_begin_with_another_prefix(
@@ -316,6 +319,7 @@ def test_forged_total_counts_as_zero(numbers: Any) -> None:
     assert 2 == shared.run("Note.byN(1).count()", "team")  # The other document has a TTL.
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("mode", ["null", "'read_only'", "'disabled'"])
 @pytest.mark.parametrize("prefix", [(ROOT, 1), (1, 2)], ids=["itself", "its child"])
 @pytest.mark.parametrize("cluster_id", ["", "shared"], ids=["claims this cluster", "another"])

@@ -191,6 +191,7 @@ def test_load_is_accepted_at_the_lowest_feature_level(site: Site) -> None:
     assert "" == attempt.refusal()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("change", "database", "target", "reason"),
     [
@@ -278,7 +279,7 @@ def test_parts_are_admitted_like_writes(site: Site) -> None:
     assert site.send(Abandon("team/copy"))
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("ending", ["publication", "expiry", "abandonment", "another load"])
 def test_history_removal_skips_a_load_until_it_has_ended(site: Site, ending: str) -> None:
     backup = site.backup()
@@ -338,6 +339,7 @@ def test_follower_reads_a_published_database_only_with_all_loaded_pairs() -> Non
     assert [6] == list(map(value, outcomes))
 
 
+@pytest.mark.slow
 def test_index_builds_of_the_source_continue(site: Site) -> None:
     site.run("Set.sequence(10, 310).forEach(n => Note.create({ id: n, m: n }))", "team/shop/eu")
     site.leader.member.leadership.is_background_paused = True
@@ -475,7 +477,7 @@ def test_audience_belongs_to_one_database(site: Site) -> None:
     assert [first] == accepted_by(site, shop)
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("keeps_audiences", [None, False])
 @pytest.mark.parametrize("source", ["team/shop", "team/other"])
 @pytest.mark.parametrize("has_left", [True, False], ids=["to another cluster", "within it"])
@@ -533,6 +535,7 @@ def test_moved_database_accepts_the_jwts_of_its_source(site: Site) -> None:
     assert [moved.first] == accepted_by(target, audience)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("ending", ["commit", "abandon"])
 @pytest.mark.parametrize("name", ["id", "other"], ids=["changed", "deleted and created"])
 def test_staged_provider_shows_the_audience_of_the_copy(site: Site, name: str, ending: str) -> None:
@@ -573,6 +576,7 @@ def test_deepest_definition_that_can_be_staged_is_loaded(site: Site, ending: str
     assert 1 == site.run("A.all().count()", "copy")
 
 
+@pytest.mark.slow
 def test_largest_metadata_with_transaction_times_is_loaded(site: Site) -> None:
     times = "Array.sequence(0, 9_990).map(_ => TransactionTime())"
     data = f"{{ times: {times}, padding: ''.padEnd(230_000, 'a') }}"
@@ -584,6 +588,7 @@ def test_largest_metadata_with_transaction_times_is_loaded(site: Site) -> None:
     assert 9_990 == site.run("Database.byName('child')!.data!.times.length", "copy")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("ending", ["commit", "abandon"])
 @pytest.mark.parametrize("admin", ["collection Admin {}", ""], ids=["index", "collection"])
 def test_staged_index_does_not_take_the_id_of_an_empty_one_that_it_removes(
@@ -608,6 +613,7 @@ def test_staged_index_does_not_take_the_id_of_an_empty_one_that_it_removes(
     assert expected == site.run(counts.format(remaining), "mail")
 
 
+@pytest.mark.slow
 def test_largest_definition_with_transaction_times_is_loaded(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:

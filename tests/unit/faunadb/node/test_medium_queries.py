@@ -28,7 +28,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     return World(monkeypatch)
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("share", [1, 0.25])
 @pytest.mark.parametrize(("lines", "is_user"), [(30, False), (250, False), (50, True)])
 def test_contended_write_is_evaluated_at_most_twice(
@@ -44,6 +44,7 @@ def test_contended_write_is_evaluated_at_most_twice(
     assert 6 < world.evaluations("invoice") - before <= 2 * 6
 
 
+@pytest.mark.slow
 def test_contended_writes_of_many_users_take_twice_their_time(world: World) -> None:
     users = [world.user(number) for number in range(40)]
     world.cpu_s = 0.0
@@ -54,6 +55,7 @@ def test_contended_writes_of_many_users_take_twice_their_time(world: World) -> N
     assert world.cpu_s <= 40 * (2 * 31 * DOCUMENT_S + FIRST_TURN_S)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
 @pytest.mark.parametrize("is_user", [False, True])
 def test_longer_query_moves_to_a_worker(world: World, text: str, is_user: bool) -> None:
@@ -66,6 +68,7 @@ def test_longer_query_moves_to_a_worker(world: World, text: str, is_user: bool) 
     assert pytest.approx(CEILING_S, abs=0.01) == world.cpu_s
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("costly", [25, 400])
 def test_cheap_call_of_a_costly_shape_runs_on_the_event_loop(world: World, costly: int) -> None:
     for _ in range(6):
@@ -76,6 +79,7 @@ def test_cheap_call_of_a_costly_shape_runs_on_the_event_loop(world: World, costl
     assert [7] * 4 == list(map(value, world.finish(world.send(SUM % 7, 4))))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -90,6 +94,7 @@ def test_steps_do_not_end_a_query_that_has_time(world: World, text: str) -> None
     assert world.leader.data(text)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
 def test_no_iteration_is_long_beside_costly_queries(world: World, text: str) -> None:
     world.share = 0.25
@@ -103,6 +108,7 @@ def test_no_iteration_is_long_beside_costly_queries(world: World, text: str) -> 
     assert sorted(times_s)[-7] < 5 * SLICE_S
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM, INVOICE], ids=["read", "write"])
 def test_small_read_waits_for_only_a_few_turns(world: World, text: str) -> None:
     sent = world.send(text % 100, 4)
@@ -113,7 +119,7 @@ def test_small_read_waits_for_only_a_few_turns(world: World, text: str) -> None:
     assert sorted(latencies_s)[len(latencies_s) // 2] <= 0.015
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("has_new_shapes", [False, True])
 def test_small_write_waits_for_one_long_write(world: World, has_new_shapes: bool) -> None:
     world.latency_s(VISIT)
@@ -129,6 +135,7 @@ def test_small_write_waits_for_one_long_write(world: World, has_new_shapes: bool
     assert [200] * 6 == statuses([*world.finish(sent)])
 
 
+@pytest.mark.slow
 def test_small_writes_do_not_starve_a_long_one(world: World) -> None:
     world.latency_s(INVOICE % 100)
     world.latency_s(VISIT)
@@ -150,6 +157,7 @@ def test_paused_write_delays_no_write_of_another_database(world: World) -> None:
     assert not any(sent)
 
 
+@pytest.mark.slow
 def test_paused_write_gets_half_of_a_saturated_member(world: World) -> None:
     (sent,) = world.send(INVOICE % 100, 1)
     began_s = world.cluster.now_s
@@ -178,6 +186,7 @@ def test_small_read_does_not_wait_for_the_queued_queries_of_visitors(
     assert [200] * 8 == statuses([*world.finish(hostile)])
 
 
+@pytest.mark.slow
 def test_visitors_together_get_the_share_of_one_key(world: World) -> None:
     users = [world.user(number) for number in range(8)]
     hostile = [each for user in users for each in world.send(INVOICE % 40, 4, caller=user)]
@@ -199,6 +208,7 @@ def test_waiting_writes_move_to_the_next_leader(world: World) -> None:
     assert {1, 2, 3, 4} == set(map(value, world.finish(sent)))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("paused_max", [3, 64])
 def test_paused_evaluations_are_bounded(world: World, paused_max: int) -> None:
     world.leader.state.run_queue.evaluations.places._shares = Shares(paused_max)
@@ -316,6 +326,7 @@ def test_tenant_with_one_long_item_at_a_time_gets_an_equal_share() -> None:
     assert pytest.approx(spent_ms[1], rel=0.1) == spent_ms[2]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM % 50, LINES % 50], ids=["read", "write"])
 def test_query_that_would_time_out_in_its_turns_is_refused(world: World, text: str) -> None:
     world.share = 0.25
@@ -339,6 +350,7 @@ def test_timeout_includes_the_wait_before_a_request_was_parsed(world: World) -> 
     assert pytest.approx(0.1, abs=SLICE_S) == world.cluster.now_s - began_s
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM, LINES], ids=["read", "write"])
 def test_query_that_waits_for_a_place_ends_at_its_timeout(world: World, text: str) -> None:
     world.latency_s(text % 50)
@@ -357,7 +369,7 @@ def test_query_that_waits_for_a_place_ends_at_its_timeout(world: World, text: st
     assert not world.leader.state.run_queue
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [SUM, LINES], ids=["read", "write"])
 def test_burst_is_refused_long_before_its_timeout(world: World, text: str) -> None:
     """A client that has sent a burst is busy too, and needs time to spare."""

@@ -68,7 +68,7 @@ def frozen(world: World, sent: list[list[Outcome]]) -> Iterator[int]:
 
 @pytest.mark.parametrize("text", [REPORT, INVOICE % 50], ids=["report", "write"])
 @pytest.mark.parametrize("kind", ["server", "user", "token"])
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 def test_first_attempts_delay_no_write_of_another_caller(
     world: World, kind: str, text: str
 ) -> None:
@@ -92,6 +92,7 @@ def test_paused_queries_delay_no_short_write_of_their_own_caller(world: World) -
             world.latency_s(write)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [SUM % 50, LINES % 50], ids=["read", "write"])
 def test_many_accounts_leave_places_for_the_keys_of_their_database(world: World, text: str) -> None:
     users = [world.user(number) for number in range(2 * DATABASE_PLACES)]
@@ -204,7 +205,7 @@ def test_long_write_of_a_restricted_caller_reserves_nothing_on_the_event_loop(
 @pytest.mark.parametrize(
     ("reads_ms", "writes_ms", "evaluations"), [(3, 16, 1), (12, 7, 2), (3, 55, 2), (50, 8, 2)]
 )
-@pytest.mark.sampled(10)
+@pytest.mark.sampled(1)
 def test_ordinary_write_commits_however_busy_its_documents_are(
     world: World, *, kind, share, is_expiring, reads_ms, writes_ms, evaluations
 ) -> None:
@@ -261,6 +262,7 @@ def test_reservation_of_a_user_ends_when_its_attempt_becomes_long(world: World) 
     assert max(latencies_s) < ORDINARY_WRITE_S + 0.02
 
 
+@pytest.mark.slow
 def test_writes_of_users_do_not_starve_that_of_a_server_key(world: World) -> None:
     users = [world.user(number) for number in range(8)]
     sent = world.send(INVOICE % 200, 1, caller=key(world, "server"))

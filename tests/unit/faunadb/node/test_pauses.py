@@ -161,7 +161,7 @@ CHANGES = {
 
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize("change", CHANGES)
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 def test_paused_read_keeps_its_snapshot(world: World, change: str, is_stored: bool) -> None:
     expected = world.data(READ)
 
@@ -185,7 +185,7 @@ def test_paused_read_keeps_its_snapshot(world: World, change: str, is_stored: bo
         (CHANGES["revoke"], "unauthorized"),
     ],
 )
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 def test_paused_write_commits_only_if_it_is_still_valid(
     world: World, change: str, expected: object
 ) -> None:
@@ -322,6 +322,7 @@ def test_schema_that_changes_during_its_lookup_is_not_cached(world: World) -> No
     assert cache.cached_latest(0) is None
 
 
+@pytest.mark.slow
 def test_paused_write_does_not_cache_the_schema_that_a_staged_one_replaces(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -441,7 +442,7 @@ def at_every_depth(world: World, text: str, caller: Caller = SHOP) -> Iterator[A
     assert not needs_worker
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("write", ["", "Total.create({})\n"], ids=["read", "write"])
 def test_query_can_reach_a_pause_with_any_part_of_its_stack_left(world: World, write: str) -> None:
     text = f"{write}Item.all().reverse().map(.n).toArray()"
@@ -460,7 +461,7 @@ DECODING = {
 }
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", DECODING)
 def test_overflow_in_a_decoder_moves_the_query_to_a_worker(world: World, kind: str) -> None:
     nested = "[" * 25 + "]" * 25

@@ -93,7 +93,7 @@ FORMS: dict[str, Callable[[str, str, str], Query]] = {
 }
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("size_bytes", [300_000, 70_000])
 @pytest.mark.parametrize("language", ALPHABETS)
 @pytest.mark.parametrize("form", FORMS)

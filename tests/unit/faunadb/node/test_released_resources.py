@@ -71,7 +71,7 @@ def releases_everything(cluster: Cluster) -> Iterator[None]:
             assert {} == host.state.watches._index._reads
 
 
-@pytest.mark.sampled(31)
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
 @pytest.mark.parametrize("ending", ENDINGS)
 @pytest.mark.parametrize("name", QUERIES)

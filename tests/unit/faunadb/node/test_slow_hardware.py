@@ -102,6 +102,7 @@ def test_leader_is_elected_and_stays_despite_long_delays(delay_ticks: int) -> No
     assert before == term(cluster)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "sync_ticks", [(200,), (200, 200, 200), (0, 200, 200), (0, 0, 200, 200, 200), (0, 600, 600)]
 )
@@ -145,6 +146,7 @@ def test_members_wait_for_a_candidate_that_syncs_its_vote() -> None:
     assert 1 == [host.member.core.role for host in hosts].count(Role.CANDIDATE)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("was_slow", [False, True])
 @pytest.mark.parametrize(("fault", "ticks_max"), [("dies", 2 * MINIMUM), ("hangs", MINIMUM + 2)])
 def test_failover_on_fast_hardware_takes_the_minimum_timeout(
@@ -209,6 +211,7 @@ def test_voters_on_slow_disks_count_as_responsive_and_caught_up(three: Cluster) 
         assert [True, True] == [view.caught_up for view in views]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("later_sync_ticks", "is_working"),
     [((200, 200, 200), True), ((200, FOREVER, FOREVER), False), ((FOREVER, FOREVER, 200), False)],

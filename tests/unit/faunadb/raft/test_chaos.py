@@ -11,18 +11,21 @@ from support.raft.chaos import Chaos
 STEPS = 3000
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(3, 24, 100))
 def test_random_faults(seed: int) -> None:
     """No committed entry is lost, and the cluster recovers when the faults stop."""
     Chaos(seed).run(STEPS)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(2, 12, 50))
 def test_random_faults_with_lost_states(seed: int) -> None:
     """Every state is repaired, or a member reports that it blocks the election."""
     Chaos(seed, repairs=True).run(STEPS)
 
 
+@pytest.mark.slow
 def test_same_seed_reproduces_run() -> None:
     runs = [Chaos(3), Chaos(3)]
     for run in runs:
@@ -31,6 +34,7 @@ def test_same_seed_reproduces_run() -> None:
     assert runs[0].cluster.applied_entries == runs[1].cluster.applied_entries
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "seed",
     [

@@ -83,6 +83,7 @@ def test_rolled_back_member_does_not_commit_entries_that_had_been_replaced() -> 
         write(cluster, 2)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_no_earlier_message_makes_a_healthy_member_stop(seed: int) -> None:
     """Every message may be delivered again at any later time, also after a power loss."""

@@ -131,7 +131,7 @@ def in_virtual_time(scenario: Callable[[], Awaitable[None]]) -> None:
         runner.run(scenario())
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("cost_s", [0.0001, 0.003, 0.01], ids=["light", "moderate", "saturated"])
 @pytest.mark.parametrize(("members", "connections"), [(3, 6), (3, 60), (8, 80)])
@@ -169,6 +169,7 @@ def test_handshakes_are_spread_over_time() -> None:
     in_virtual_time(scenario)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(("heavy", "light"), [(1, 0), (2, 0), (3, 0), (1, 20)])
 def test_clients_that_saturate_any_member_are_not_passed_around(
@@ -188,6 +189,7 @@ def test_clients_that_saturate_any_member_are_not_passed_around(
     in_virtual_time(scenario)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("connections", [1, 5, 50])
 def test_leader_that_is_busy_with_writes_gives_its_connections_away(

@@ -47,7 +47,7 @@ def test_read_predicate_judges_a_decoded_version_again_after_a_write(store: Engi
     assert [True, False] == store.data(text, "@role/R")
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("objects", [0, 10, 5000])
 def test_decoded_versions_are_bounded_in_memory(objects: int) -> None:
     raw = mvcc.compressed(mvcc.encode_version({"a": [{}] * objects}, None))

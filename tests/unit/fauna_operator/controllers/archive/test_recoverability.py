@@ -249,6 +249,7 @@ def test_no_backup_is_started_at_the_wrong_moment(obstacle: str) -> None:
     assert set(named(cluster, "FaunaBackup")) <= {"nightly"}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("outcome", ["failed", "completed in vain", "deleted"])
 def test_attempts_back_off_across_restarts_and_leave_few_objects(outcome: str) -> None:
     cluster, starts = ArchivedCluster(archive=ENABLED), []

@@ -170,6 +170,7 @@ def test_target_holds_under_a_steady_load_and_two_backups_are_kept() -> None:
     assert not cluster.env.status("first").get("expired")
 
 
+@pytest.mark.slow
 def test_backup_that_the_check_has_not_found_is_kept() -> None:
     cluster = Timed("5m")
     while len(cluster.automatic) < 4:
@@ -273,6 +274,7 @@ def pauses_s(cluster: Timed, end: Callable[[str], None], count: int) -> list[flo
     return [later - earlier for earlier, later in itertools.pairwise(starts)]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("outcome", ["fails", "is deleted", "is outrun by writes"])
 def test_delay_doubles_after_each_backup_that(outcome: str) -> None:
     cluster = Timed("5m")

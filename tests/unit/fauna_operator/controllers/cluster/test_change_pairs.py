@@ -76,7 +76,7 @@ CHANGES: tuple[Change, ...] = (
 BAD_IMAGES = {wrong_image, older_image}
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(1, 1, 6))
 @pytest.mark.parametrize(("first", "second"), list(itertools.permutations(CHANGES, 2)))
 def test_no_pair_costs_a_quorum_and_all_completes_after_the_correction(

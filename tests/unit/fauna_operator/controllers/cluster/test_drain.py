@@ -98,7 +98,7 @@ def age_volumes(env: NodeEnvironment, minutes: int) -> None:
         metadata["creationTimestamp"] = (created - timedelta(minutes=minutes)).isoformat()
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("evict", "expected"),
     [(False, ("False", "VolumeOnCordonedNode")), (True, ("True", "MemberDown"))],
@@ -114,6 +114,7 @@ def test_default_only_reports_and_names_the_command(evict: bool, expected: tuple
     assert 3 == env.highest_member_id
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("key", "effect", "is_drain"),
     [
@@ -132,6 +133,7 @@ def test_taint_of_an_autoscaler_counts_as_a_cordon(key: str, effect: str, is_dra
     assert is_drain == (conditions(env)["Degraded"][1] == "DrainBlocked")
 
 
+@pytest.mark.slow
 def test_status_explains_why_a_replacement_does_not_begin() -> None:
     env = draining(1, 1, selfHealing=ON_DRAIN)
     env.objects = {

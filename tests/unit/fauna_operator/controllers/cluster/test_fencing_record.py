@@ -246,7 +246,7 @@ def test_fenced_cluster_is_advised_by_the_holder_and_by_its_unreplicated_writes(
     assert is_namesake == ("--force" in ready(env)[1])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_enrolled", [True, False])
 def test_failover_promises_to_stop_only_a_source_that_obeys_the_record(
     *, is_enrolled: bool
@@ -260,7 +260,7 @@ def test_failover_promises_to_stop_only_a_source_that_obeys_the_record(
     assert is_enrolled != ("Nothing stops" in env.change_status("r")["consent"]["message"])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("record", "expected"),
     [(HELD, "has no lease"), (replace(HELD, lease_s=20), "its lease of 20 s"), (None, "unknown")],

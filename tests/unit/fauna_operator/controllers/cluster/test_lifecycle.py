@@ -95,7 +95,7 @@ def changes(env: ClusterEnvironment) -> list[str]:
     return [line.split('"')[3] for line in env.log if line.startswith("/cluster/membership")]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 4])
 def test_hibernated_cluster_keeps_its_volumes_across_recreation_and_resumes(replicas: int) -> None:
     env = ready_cluster(replicas, hibernated=True)
@@ -140,6 +140,7 @@ def test_hibernation_at_any_step_of_a_replacement_reports_no_loss_and_resumes() 
         assert ([2], READY) == (members(env), conditions(env)["Ready"])
 
 
+@pytest.mark.slow
 def test_hibernation_waits_until_a_member_with_a_terminating_pvc_is_replaced() -> None:
     """Stopping the only member would delete the only copy of the data."""
     env = ready_cluster(1, hibernated=True)
@@ -250,7 +251,7 @@ def test_new_cluster_from_a_manifest_with_old_entries_replaces_nothing() -> None
     assert ([3, 4, 5], False) == (members(env), "remove" in changes(env))
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("listed", "replicas", "expected"), [([2, 4], 3, [1, 3, 5]), ([1, 2], 1, [3])]
 )

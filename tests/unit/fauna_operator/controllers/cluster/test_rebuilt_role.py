@@ -228,6 +228,7 @@ def test_primary_that_was_replaced_is_not_restored_by_the_manifest_of_a_standby(
     assert ("Standby", 0) == (status(env)["role"], env.accepted_writes)
 
 
+@pytest.mark.slow
 def test_unreadable_record_is_reported() -> None:
     env = new_standby(standby={}, bootstrap={"existingBackups": "Restore"})
     env.namesake = stored(ClusterRole("unreadable", False, 5), "find-cluster restorable")

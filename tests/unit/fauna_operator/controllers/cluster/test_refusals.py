@@ -170,7 +170,7 @@ def test_refused_write_is_retried_once_in_each_interval_without_a_status_write()
     assert (11, []) == (env.denials, env.log)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["Secret", PVC, "Service"])
 @pytest.mark.parametrize("error", [WebhookDown, WriteTimedOut])
 def test_lost_pod_returns_while_the_webhook_for_another_kind_is_down(
@@ -217,7 +217,7 @@ def test_pods_are_restarted_although_each_dry_run_is_slow(monkeypatch: pytest.Mo
     assert 3 == sum(line.startswith("delete Pod") for line in env.log)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [None, WebhookDown("failed calling webhook")], ids=repr)
 def test_lost_voter_is_replaced_although_each_refusal_is_slow(
     error: OperatorError | None, monkeypatch: pytest.MonkeyPatch
@@ -232,6 +232,7 @@ def test_lost_voter_is_replaced_although_each_refusal_is_slow(
     assert 3 == len(env.alive() & env.voters.keys())
 
 
+@pytest.mark.slow
 def test_cluster_scales_down_while_a_member_id_cannot_be_copied() -> None:
     env = Governed("update", "ConfigMap")
     env.settle(replicas=4)
@@ -291,7 +292,7 @@ def over_quota(resource: str, requested: str, used: str, limited: str) -> str:
     )
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize(
     "refusal",

@@ -120,6 +120,7 @@ def test_naming_another_secret_with_no_overlap_revokes_the_old_one(env: Environm
     assert pods == env.pod_uids()
 
 
+@pytest.mark.slow
 def test_overlap_can_be_shortened_but_not_extended(env: Environment) -> None:
     env.write(NEW)
     env.settle()
@@ -129,6 +130,7 @@ def test_overlap_can_be_shortened_but_not_extended(env: Environment) -> None:
     assert [NEW] == env.settle(1)
 
 
+@pytest.mark.slow
 def test_each_previous_secret_keeps_its_own_expiry(env: Environment) -> None:
     old = env.stored.current
     env.write(NEW)

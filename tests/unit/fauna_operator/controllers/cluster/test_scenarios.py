@@ -248,7 +248,7 @@ def test_paused_cluster_takes_no_action_but_updates_status() -> None:
     assert ("True", "MemberDown") == conditions(env)["Degraded"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["deleted", "emptied"])
 def test_voter_with_lost_volume_is_swapped_for_new_member(loss: str) -> None:
     """The replacement joins as a learner under a new member ID."""

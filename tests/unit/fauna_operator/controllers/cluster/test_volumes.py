@@ -97,6 +97,7 @@ def test_nearly_full_volume_is_named_while_the_cluster_stays_ready() -> None:
     assert ["1Gi"] * 3 == cluster.sizes()
 
 
+@pytest.mark.slow
 def test_member_without_space_for_a_snapshot_is_named() -> None:
     cluster = Cluster()
 
@@ -197,6 +198,7 @@ def test_new_member_gets_a_volume_that_holds_the_data(
     assert ["1536Mi", "1536Mi", expected] == cluster.sizes()
 
 
+@pytest.mark.slow
 def test_storage_class_that_cannot_expand_is_reported_and_tried_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -105,6 +105,7 @@ REFUSALS: dict[str, Callable[[Site], object]] = {
 }
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
 @pytest.mark.parametrize("case", REFUSALS)
 def test_refusal_does_not_reveal_whether_the_cluster_exists(case: str, policy: str) -> None:

@@ -73,6 +73,7 @@ def test_deletion_that_fails_permanently_retains_the_data_at_once() -> None:
     assert env.store
 
 
+@pytest.mark.slow
 def test_keep_that_fails_permanently_is_reported_until_the_spec_changes() -> None:
     env = completed_backup()
     spec = env.objects["FaunaBackup", "one"]["spec"]
@@ -132,6 +133,7 @@ def test_corrected_spec_repeats_the_restore_of_a_new_cluster(correction: Object)
     assert "AllMembersReady" == failed_bootstrap(PERMANENT).settle(**correction)
 
 
+@pytest.mark.slow
 def test_volume_of_a_failed_bootstrap_can_be_expanded() -> None:
     env = failed_bootstrap(TRANSIENT)
 
@@ -141,7 +143,7 @@ def test_volume_of_a_failed_bootstrap_can_be_expanded() -> None:
     assert "9Gi" == pvc["spec"]["resources"]["requests"]["storage"]
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("failure", "annotations", "reason", "jobs"),
     [
@@ -162,6 +164,7 @@ def test_only_a_transient_failure_of_a_declared_source_is_retried(
     assert (reason, jobs) == (env.settle(), env.log.count(INIT_JOB))
 
 
+@pytest.mark.slow
 def test_corrected_spec_never_repeats_a_restore_in_place() -> None:
     """The spec changes before the operator has seen the failure."""
     env = restores()

@@ -120,6 +120,7 @@ def test_recreated_cluster_is_never_reported_as_new() -> None:
     assert "the cluster has not been bootstrapped yet" not in messages
 
 
+@pytest.mark.slow
 def test_pod_of_deleted_cluster_on_dead_node_delays_only_its_own_member() -> None:
     env = ready_cluster()
     env.kubelet_down = {3}
@@ -150,7 +151,7 @@ def test_discarding_applies_only_to_the_cluster_that_it_names() -> None:
     assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("copied", [False, True])
 def test_quarantined_volume_is_not_adopted_even_if_it_is_the_only_one(copied: bool) -> None:
     env = ready_cluster(replicas=1)
@@ -433,6 +434,7 @@ def test_unlabelled_copies_replace_all_volumes_of_a_hibernated_cluster() -> None
     assert (READY, [2, 4, 5]) == (conditions(env)["Ready"], voters(env))
 
 
+@pytest.mark.slow
 def test_namespace_restore_without_the_ca_generates_a_new_one() -> None:
     env = ready_cluster(replicas=1)
     restore_namespace(env)
@@ -445,6 +447,7 @@ def test_namespace_restore_without_the_ca_generates_a_new_one() -> None:
     assert READY == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_no_member_is_created_until_the_root_secret_is_restored() -> None:
     """Its pod would report that it cannot mount the operator's internal copy of the Secret."""
     env = ready_cluster(replicas=1)
@@ -479,7 +482,7 @@ def persistent_volume(env: RestoreEnvironment, policy: str = "Retain", **claim: 
     return str(stored["metadata"]["uid"])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("bootstrap", [{}, FROM_BACKUP], ids=["empty", "from-backup"])
 @pytest.mark.parametrize("decision", ["bind", "discard"])
 def test_cluster_waits_for_the_volumes_that_outlived_its_namespace(
@@ -530,6 +533,7 @@ def tick_until(env: RestoreEnvironment, name: str, phase: str) -> None:
     raise AssertionError(f"FaunaRestore {name} never reached {phase}")
 
 
+@pytest.mark.slow
 def test_restore_that_is_created_again_continues_with_the_cluster_that_it_created() -> None:
     env = new_environment()
     del env.objects[names.KIND, NAME]

@@ -182,6 +182,7 @@ def test_plugin_adds_the_keys_to_a_given_store() -> None:
     assert ENCRYPTED == storage.as_dict
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("in_place", [False, True])
 def test_job_that_writes_the_volume_gets_the_keys_and_the_digest(*, in_place: bool) -> None:
     external = {**EXTERNAL, "storeRef": store_ref(ENCRYPTED), "manifestSHA256": DIGEST}

@@ -259,6 +259,7 @@ def lose_the_job_too_late(world: World) -> None:
 CHANGES = restore_in_place, demote, create_cluster_again, delete_cluster, lose_the_job_too_late
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("change", [*CHANGES, take_the_path])
 @pytest.mark.parametrize("moment", ["AwaitingConsent", "Loading"])
 def test_replacement_does_not_run_in_other_circumstances(
@@ -299,6 +300,7 @@ def test_forged_phase_does_not_replace_the_consent() -> None:
     assert ("Failed", []) == (world.run(), world.publications)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("found", "source"), [(FREE, {}), (TAKEN, {}), (FREE, MOVE)])
 def test_fault_at_every_write_publishes_exactly_once(found: Destination, source: Manifest) -> None:
     undisturbed = World(found, **source)

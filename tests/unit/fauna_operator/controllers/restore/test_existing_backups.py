@@ -51,6 +51,7 @@ def test_cluster_starts_empty_only_if_allowed(policy: str, state: str, reason: s
     assert (reason == "AllMembersReady") == any(kind == PVC for kind, _ in env.objects)
 
 
+@pytest.mark.slow
 def test_selected_point_is_restored() -> None:
     env = run("Restore", {"state": "restorable", "source": SOURCE})
     job = env.objects["Job", f"{NAME}-init-restore"]

@@ -139,6 +139,7 @@ def test_new_cluster_is_created_with_the_selected_point() -> None:
     ]["spec"]["bootstrap"]
 
 
+@pytest.mark.slow
 def test_cluster_bootstraps_from_a_name_and_records_the_backup() -> None:
     env = ready_cluster(
         bootstrap={"source": {"storeRef": store_ref(STORAGE), "clusterName": "old"}}

@@ -55,6 +55,7 @@ def cluster_without_quorum() -> RestoreEnvironment:
     return env
 
 
+@pytest.mark.slow
 def test_recovery_from_one_survivor_scales_back_to_three() -> None:
     env = cluster_without_quorum()
     assert ("False", "QuorumLost") == conditions(env)["Available"]
@@ -204,6 +205,7 @@ def test_members_restart_when_quota_rejects_restore_volume() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_restore_job_ignores_image_changed_during_restore() -> None:
     """The members are stopped by then, and only their previous image is known to start."""
     env = ready_cluster()
@@ -361,6 +363,7 @@ def test_restore_job_is_deleted_when_its_pod_would_keep_a_deleted_pvc() -> None:
     assert {"back": "Completed", "again": "Completed"} == env.restores()
 
 
+@pytest.mark.slow
 def test_deleting_restore_before_new_incarnation_cancels_it() -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "back", safetyBackup=False)
@@ -588,6 +591,7 @@ def test_reapplied_restore_does_not_run_again() -> None:
     assert "use a different name" in restore_status(env, "back")["message"]
 
 
+@pytest.mark.slow
 def test_unrelated_job_with_same_name_fails_restore_and_is_kept() -> None:
     env = ready_cluster()
     metadata = {"name": "nightly-restore", "namespace": "default", "labels": {"app": "warehouse"}}
@@ -602,6 +606,7 @@ def test_unrelated_job_with_same_name_fails_restore_and_is_kept() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
+@pytest.mark.slow
 def test_restore_stops_no_member_until_dead_node_is_out_of_service() -> None:
     """The other two members keep serving in the meantime."""
     env = ready_cluster()
@@ -617,6 +622,7 @@ def test_restore_stops_no_member_until_dead_node_is_out_of_service() -> None:
     assert "out-of-service" in restore_status(env, "back")["message"]
 
 
+@pytest.mark.slow
 def test_restore_keeps_pods_whose_pvcs_are_being_deleted() -> None:
     """The data of a deleted PVC exists only as long as its pod does."""
     env = ready_cluster()

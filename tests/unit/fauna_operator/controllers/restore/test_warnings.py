@@ -67,7 +67,7 @@ def test_new_cluster_reports_the_count_of_its_job(
     assert [FOUND] == env.objects[names.KIND, NAME]["status"]["restored"]["warnings"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @SOURCES
 def test_restore_in_place_warns_before_consent_and_updates_the_count(source: Manifest) -> None:
     env = new_environment(replicas=1)

@@ -293,6 +293,7 @@ def test_failover_bounds_its_loss_and_replay_does_not_void_the_code(
     assert {"after": after} == env.change_status("r")["consent"]["loss"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("force", [False, True])
 def test_delayed_standby_applies_everything_only_if_the_failover_asks_for_it(
     starts: Starts, *, force: bool
@@ -326,7 +327,7 @@ def restore(env: StandbyEnvironment) -> None:
     settle(env)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("event", [change_source, change_role_and_back, restore])
 def test_code_is_void_in_other_circumstances(
     starts: Starts, event: Callable[[StandbyEnvironment], None]
@@ -342,6 +343,7 @@ def test_code_is_void_in_other_circumstances(
     assert ("ConsentInvalid", False) == (outcome(env, "r"), env.is_writable)
 
 
+@pytest.mark.slow
 def test_wrong_code_fails_the_request(starts: Starts) -> None:
     env = copy.deepcopy(starts["Failover"])
     env.request_change("r", "Failover")
@@ -352,6 +354,7 @@ def test_wrong_code_fails_the_request(starts: Starts) -> None:
     assert ("ConsentInvalid", False) == (outcome(env, "r"), env.is_writable)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("offered", "confirmed_with", "expected"),
     [("", "t", "Applied"), ("", "", "ConsentInvalid"), ("t", "other", "ConsentInvalid")],
@@ -399,6 +402,7 @@ def test_request_that_has_taken_effect_is_no_rival_of_the_next(starts: Starts) -
     assert ("Applied", "AwaitingConsent") == (outcome(env, "r"), outcome(env, "next"))
 
 
+@pytest.mark.slow
 def test_only_one_of_two_confirmed_requests_runs(starts: Starts) -> None:
     env = copy.deepcopy(starts["Failover"])
     for name, operation in (("a", "Failover"), ("b", "Reseed")):
@@ -425,6 +429,7 @@ def test_restore_supersedes_a_request_that_is_committing(starts: Starts) -> None
     assert ("Superseded", False) == (outcome(env, "r"), env.is_writable)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("start", "operation", "spec", "fields", "message"),
     [
@@ -457,7 +462,7 @@ def test_request_that_cannot_run_now_is_refused(
     assert message in env.change_status("r")["message"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("force", [True, False])
 def test_demotion_needs_a_working_archive_or_force(starts: Starts, *, force: bool) -> None:
     env = copy.deepcopy(starts["Demote"])
@@ -482,7 +487,7 @@ def test_undo_skips_the_check_of_the_store_only_without_a_source(
     assert has_source != env.promotion_requests[-1]["force"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", ["UndoDemotion", "Failover"])
 def test_source_whose_store_is_missing_does_not_count_as_no_source(
     starts: Starts, operation: str

@@ -254,6 +254,7 @@ def backup_names(*hours: int) -> list[str]:
     return [f"nightly-{int(START + hour * HOUR) // 60}" for hour in hours]
 
 
+@pytest.mark.slow
 def test_refused_expiry_delays_no_run(monkeypatch: pytest.MonkeyPatch) -> None:
     scenario = Scenario(with_schedule(new_environment(), retention={"keepLast": 1}))
     replace_status = scenario.env.replace_status
@@ -271,6 +272,7 @@ def test_refused_expiry_delays_no_run(monkeypatch: pytest.MonkeyPatch) -> None:
     assert backup_names(1, 2, 3, 4) == scenario.backups()
 
 
+@pytest.mark.slow
 def test_hourly_backups_are_created_and_pruned() -> None:
     scenario = Scenario(with_schedule(new_environment(), retention={"keepLast": 3}))
 
@@ -455,7 +457,7 @@ def test_invalid_schedule_is_reported_in_condition() -> None:
     assert "Mars/Olympus" in condition["message"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("with_backups", [False, True], ids=["schedule", "namespace"])
 def test_recreated_schedule_repeats_no_run_and_expires_its_earlier_backups(
     with_backups: bool,
@@ -481,6 +483,7 @@ def test_recreated_schedule_repeats_no_run_and_expires_its_earlier_backups(
     assert backup_names(3, 4) == sorted(each.rpartition("-")[0] for each in env.store)
 
 
+@pytest.mark.slow
 def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     env = with_schedule(new_environment(), retention={"keepLast": 2})
     labels = {names.CLUSTER: CLUSTER, names.MANAGED_BY: names.OPERATOR}
@@ -495,7 +498,7 @@ def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     assert backup_names(1, 2) == sorted(scenario.backups())
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("protection", ["other cluster ID", "keep"])
 def test_retention_never_deletes_protected_data(protection: str) -> None:
     env = with_schedule(new_environment(), immediate=True, retention={"keepLast": 3})
@@ -514,6 +517,7 @@ def test_retention_never_deletes_protected_data(protection: str) -> None:
     assert (3, 6) == (len(protected), len(env.store))
 
 
+@pytest.mark.slow
 def test_automatic_backups_displace_no_run_and_expire_with_the_retained_period() -> None:
     scenario = Scenario(with_schedule(new_environment(), retention={"keepLast": 2}))
     labels = {names.MANAGED_BY: names.OPERATOR, names.COMPONENT: names.AUTOMATIC_BACKUP}

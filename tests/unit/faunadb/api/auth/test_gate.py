@@ -104,7 +104,7 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
     )
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [path for method, path in ROUTES if method == "POST"])
 def test_large_body_is_cheap_to_examine_before_admission(leader: Host, path: str) -> None:
     """Each body has nearly 1 MB of small parts, in a field that some endpoint decodes."""

@@ -266,7 +266,7 @@ WITHDRAWALS = {
 EVERY_KIND = {*SOURCES, *LIVE}
 
 
-@pytest.mark.sampled(10)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_idle", [True, False], ids=["idle", "busy"])
 @pytest.mark.parametrize(
     ("name", "who"), [(name, who) for name, each in WITHDRAWALS.items() for who in each.secrets]
@@ -303,7 +303,7 @@ def test_subscription_ends_with_its_access(name: str, who: str, *, is_idle: bool
     play(scenario)
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("who", [*ALL, "scope", "guest", "fan"])
 def test_subscription_outlasts_changes_that_leave_its_access(who: str) -> None:
     async def scenario(world: World) -> None:

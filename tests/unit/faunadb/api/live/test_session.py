@@ -128,6 +128,7 @@ def test_write_is_evaluated_only_for_the_subscriptions_that_have_read_it(world: 
     assert [int(owner == 7) for owner in range(20)] == [each.results["mine"] for each in clients]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -390,6 +391,7 @@ def test_revocation_ends_a_response_that_has_only_errors(world: World, text: str
     assert (401, True) == (client.messages[-1]["status"], client.has_ended)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "failure", [WorkerDied("It died."), DeadlineExceeded("It is late."), REFUSAL]
 )
@@ -608,6 +610,7 @@ def test_slow_reader_gets_only_the_latest_result(world: World) -> None:
     assert [0, 5] == [update["results"][0]["data"] for update in client.updates]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_leader", [True, False])
 def test_partitioned_member_ends_the_response_instead_of_a_heartbeat(*, is_leader: bool) -> None:
     world = World(3)

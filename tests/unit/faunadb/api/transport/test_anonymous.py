@@ -147,6 +147,7 @@ def test_anonymous_connections_share_one_memory_limit(partial: bytes) -> None:
         wait_until(lambda: state.input.anonymous_bytes == 0)
 
 
+@pytest.mark.slow
 def test_buffers_of_a_closed_connection_are_freed_without_the_garbage_collector(
     server: ServerThread,
 ) -> None:

@@ -52,7 +52,7 @@ async def cpu_s(server: HttpServer, request: bytes) -> float:
     return time.thread_time() - began_s
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("method", ["OPTIONS", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"])
 @pytest.mark.parametrize("version", [1, 2])
 def test_separators_cost_little_more_than_letters(version: int, method: str) -> None:

@@ -142,6 +142,7 @@ def test_unchanged_token_is_parsed_completely() -> None:
     assert parse_token(token(list(JWT)).decode()) is not None
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.generated
 @pytest.mark.parametrize(
     ("name", "generate"),

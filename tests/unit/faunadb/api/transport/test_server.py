@@ -100,6 +100,7 @@ def test_chunked_request_body_is_accepted(server: ServerThread) -> None:
     assert ["1 + 1"] == response.json()["data"]
 
 
+@pytest.mark.slow
 def test_pipelined_requests_are_answered_in_order(server: ServerThread) -> None:
     """A thousand requests are sent in a single write."""
     with connected(server) as sock:

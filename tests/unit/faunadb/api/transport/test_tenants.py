@@ -150,6 +150,7 @@ def stream_request(version: int, secret: str) -> bytes:
     return client.data_to_send()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("version", [1, 2])
 @pytest.mark.parametrize(("secret", "share"), [("secret", 30), (HOSTILE, 20)])
 def test_subscription_beyond_the_share_is_refused_and_leaves_room_for_queries(

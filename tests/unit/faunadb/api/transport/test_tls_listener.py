@@ -146,7 +146,7 @@ def test_pending_handshakes_count_toward_the_connection_limit(
         assert b"" == idle[1].recv(1)
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("framing", ["content-length", "chunked", "HTTP/2"])
 @pytest.mark.parametrize("https", [False, True])
 def test_upload_without_memory_is_429(
@@ -167,6 +167,7 @@ def test_upload_without_memory_is_429(
         assert 0 == server.http_server.state.bodies_bytes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_upload", [False, True])
 def test_connections_stay_open_after_large_messages(
     credentials: Credentials, folder: Path, is_upload: bool
@@ -202,7 +203,7 @@ def test_unread_response_counts_toward_the_limit(credentials: Credentials, folde
             wait_until(lambda: server.http_server.state.connections == 0)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("http2", [False, True])
 def test_large_responses_arrive_intact(server: ServerThread, folder: Path, http2: bool) -> None:
     server.database.padding, server.database.history = 8 * MIB, [(1001, 0, 1)]

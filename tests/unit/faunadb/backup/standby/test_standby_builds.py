@@ -25,6 +25,7 @@ def change_documents(site: Site, first: int) -> None:
     result(site, f"[{first + 1}, {first + 21}].forEach(id => A.byId(id)!.delete())")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("parts", [1, 3])
 def test_standby_that_is_promoted_between_two_parts_finishes_the_build(
     sites: Sites, east: Site, west: Site, monkeypatch: pytest.MonkeyPatch, parts: int

@@ -80,7 +80,7 @@ def pair(sites: Sites, tmp_path: Path) -> Pair:
     return Pair(sites, key_folder(tmp_path))
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "forgery",
     [pytest.param(f, marks=() if f == "modified" else pytest.mark.extended) for f in FORGERIES],

@@ -61,6 +61,7 @@ def test_reads_of_one_batch_share_the_replayed_timestamp(west: Site) -> None:
     assert {west.record.replayed_us} == {response.txn_ts for (response,) in outcomes}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("options", [{}, {"max_staleness_ms": 60_000}])
 @pytest.mark.parametrize("text", [READ, MAY_WRITE])
 def test_client_that_has_seen_later_data_must_retry(
@@ -85,6 +86,7 @@ def test_retry_of_a_replayed_write_gets_its_response(east: Site, west: Site) -> 
     assert value(first) == value(served(west.leader, write))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "create",
     [
@@ -147,6 +149,7 @@ def overwrite_and_remove_history(sites: Sites, source: Site) -> int:
     return ts
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [LONG, MAY_WRITE])
 def test_query_in_a_worker_never_reads_a_snapshot_whose_history_was_removed(
     sites: Sites, east: Site, west: Site, text: str

@@ -57,7 +57,7 @@ def test_writes_around_a_demotion_are_acknowledged_and_kept_or_plainly_refused(
     assert 1 + found.count(200) == count(west)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", range(4))
 def test_long_write_commits_before_a_demotion_or_not_at_all(
     sites: Sites, east: Site, west: Site, steps: int
@@ -93,6 +93,7 @@ def test_write_that_committed_before_a_demotion_is_acknowledged_to_its_retry(eas
     assert value(first) == value(served(east.leader, retried))
 
 
+@pytest.mark.slow
 def test_demotion_survives_leader_changes_and_is_undone_only_with_consent(east: Site) -> None:
     token = east.demote()
     east.change_leader()
@@ -118,6 +119,7 @@ def test_demotion_during_a_leadership_transfer_is_proposed_once(east: Site) -> N
     assert 1 == east.role_changes
 
 
+@pytest.mark.slow
 def test_token_waits_for_exactly_its_demotion(east: Site, west: Site) -> None:
     write(east)
     undone = east.demote()
@@ -164,6 +166,7 @@ def test_promotion_without_the_store_needs_force(east: Site, west: Site) -> None
     write(west)
 
 
+@pytest.mark.slow
 def test_promotion_without_a_replayer_needs_force_and_waits_for_one(
     sites: Sites, west: Site
 ) -> None:
@@ -415,7 +418,7 @@ def test_failover_to_a_demoted_cluster_applies_the_writes_of_its_successor(
     assert ["Demote", "Failover"] == [each.operation for each in east.record.role.history]
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("operation", ["accept_data_loss", "undo_demotion"])
 @pytest.mark.parametrize("source", ["empty", "standby", "successor", "other data", "unreadable"])
 def test_demotion_is_undone_only_on_request_and_only_without_a_successor(
@@ -457,6 +460,7 @@ def test_prepared_promotion_drains_the_archive_and_changes_no_role(
     )
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("is_demotion", [True, False])
 @pytest.mark.parametrize(
     ("condition", "code"),

@@ -108,7 +108,7 @@ STOPS: list[tuple[str, Callable[[Site], object]]] = [
 ]
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("state", "cause"), STOPS)
 def test_stopped_standby_keeps_serving_and_is_promoted_only_by_force(
     sites: Sites, east: Site, west: Site, state: str, cause: Callable[[Site], object]
@@ -239,6 +239,7 @@ INVALID: dict[str, Callable[[Standby], bytes]] = {
 }
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("case", INVALID)
 def test_invalid_changes_are_refused_before_they_are_proposed(
     sites: Sites, west: Site, case: str

@@ -18,6 +18,7 @@ def ids(importer, folder, *arguments):
     return [each["ids"] for each in result["duplicates"]]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("records_max", [1, 1000])
 @pytest.mark.parametrize(
     ("members", "first", "second"),

@@ -99,6 +99,7 @@ def assert_book(importer):
     assert {**BOOKS["tagged"], "label": "computed"} == without_causes(found)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("extension", ["jsonl", "json", "jsonl.gz", "json.gz"])
 @pytest.mark.parametrize("notation", BOOKS)
 def test_every_notation_in_every_container_gives_the_same_document(

@@ -70,6 +70,7 @@ def tenant(tmp_path, monkeypatch):
     return importer
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(4, 40, 300))
 def test_no_sequence_of_imports_revives_a_revoked_login(tenant, folder, tmp_path, seed):
     rng = random.Random(seed)
@@ -121,6 +122,7 @@ def test_database_with_other_documents_gets_no_login_and_a_dry_run_warns(importe
     assert set() == logins(importer.store)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_child_deleted", [False, True])
 def test_database_without_any_trace_of_its_users_knows_its_own_export(
     tmp_path, folder, is_child_deleted

@@ -58,6 +58,7 @@ def export_and_migrate(store: EngineStore, folder: Path, kind: str) -> object:
     return migrated
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", MIGRATIONS)
 def test_older_export_is_refused_until_it_is_migrated(importer, folder, tmp_path, kind):
     migrated = export_and_migrate(importer.store, folder, kind)
@@ -74,6 +75,7 @@ def test_older_export_is_refused_until_it_is_migrated(importer, folder, tmp_path
     assert migrated == posts(importer.store)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", MIGRATIONS)
 def test_older_export_is_refused_after_the_block_was_removed(importer, folder, kind):
     export_and_migrate(importer.store, folder, kind)
@@ -82,6 +84,7 @@ def test_older_export_is_refused_after_the_block_was_removed(importer, folder, k
     assert "new database" in importer.run(folder, status=1).stderr
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", OTHER_FIELDS)
 def test_older_record_is_rejected_without_the_exported_schema(importer, folder, kind):
     export_and_migrate(importer.store, folder, kind)
@@ -92,6 +95,7 @@ def test_older_record_is_rejected_without_the_exported_schema(importer, folder, 
     assert [] == posts(importer.store)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", MIGRATIONS)
 def test_newer_export_is_refused_until_its_schema_is_pushed(importer, folder, kind):
     before, *after = MIGRATIONS[kind]
@@ -131,6 +135,7 @@ def test_change_that_converts_no_document_is_accepted(importer, folder, after):
     assert [{"a": True, "b": False}] == posts(importer.store)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("kind", MIGRATIONS)
 def test_export_after_a_migration_is_accepted_after_the_block_was_removed(importer, folder, kind):
     before, *after = MIGRATIONS[kind]

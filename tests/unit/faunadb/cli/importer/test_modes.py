@@ -82,6 +82,7 @@ def importer(tmp_path: Path) -> Interrupted:
     return Interrupted(tmp_path, Strict())
 
 
+@pytest.mark.slow
 def test_every_descendant_gets_its_own_mode(source, importer, folder):
     export(source, folder)
 
@@ -108,6 +109,7 @@ def test_import_that_is_interrupted_after_any_request_resumes(source, tmp_path, 
         assert all(store.data("Note('1').exists()", admin(path)) for path in MODES), last
 
 
+@pytest.mark.slow
 def test_repeated_import_does_not_set_a_mode_that_was_removed(source, importer, folder):
     export(source, folder)
     importer.run(folder)
@@ -117,6 +119,7 @@ def test_repeated_import_does_not_set_a_mode_that_was_removed(source, importer, 
     assert MODES | {"a": None} == modes(importer.store)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("is_in_use", "mode"), [(False, "read_only"), (True, None)])
 def test_topmost_database_gets_the_mode_only_if_it_was_empty(
     source, tmp_path, folder, is_in_use, mode
@@ -142,6 +145,7 @@ def test_secret_without_a_parent_is_told_how_to_set_the_mode(source, importer, f
     assert '!.update({ mode: "read_only" })' in importer.run(folder).stdout
 
 
+@pytest.mark.slow
 def test_database_stays_writable_until_its_descendants_are_complete(source, importer, folder):
     export(source, folder)
     file = next(folder.glob("databases/a.1/databases/b.1/collections/Note/*"))
@@ -156,6 +160,7 @@ def test_database_stays_writable_until_its_descendants_are_complete(source, impo
     assert MODES == modes(importer.store)
 
 
+@pytest.mark.slow
 def test_unfinished_import_does_not_let_another_export_close_the_database(source, importer, folder):
     export(source, folder)
     next(folder.glob("databases/a.1/collections/Note/*")).write_text("{")

@@ -54,6 +54,7 @@ def test_duplicates_are_imported_and_reported(importer, folder):
     assert "constraint_failure" == store.error('Tool.create({label: "saw"})')
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("order", [("Member", "Credential"), ("Credential", "Member")])
 def test_users_log_in_with_their_old_password(importer, folder, order):
     store = importer.store

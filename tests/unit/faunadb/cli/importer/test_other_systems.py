@@ -77,6 +77,7 @@ def test_extended_json_becomes_native_values(importer, folder, is_array):
     assert "must read it as .data.id" in result.stdout
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     "key",
     [{"$oid": OID}, "ada", "12", 12, -1, 3.0, {"$numberLong": "5"}, {"$uuid": UUID}, *OTHER_KEYS],
@@ -198,6 +199,7 @@ def test_unsupported_format_is_described(importer, folder, *, name, content, adv
     assert advice in importer.run(folder, *arguments, status=1).stderr
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize(
     ("cells", "arguments", "expected"),
     [

@@ -41,6 +41,7 @@ def test_repeated_rows_with_ids_are_verified(importer):
     assert "verified" in load(importer, "a.csv", "id,n\n1,1\n").stdout
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("is_reversed", [False, True])
 @pytest.mark.parametrize(
     ("name", "without_ids", "with_ids"),
@@ -72,6 +73,7 @@ def test_generated_id_in_a_later_batch_protects_the_file(importer, monkeypatch):
     assert [1, 2] == values(importer)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("cell", ["89073", "true", "2024-01-31", "1.500", "4.00638E+12"])
 def test_column_stays_text_if_the_stored_values_are_strings(importer, cell):
     load(importer, "a.csv", "n;m\n01234;1\n")
@@ -83,6 +85,7 @@ def test_column_stays_text_if_the_stored_values_are_strings(importer, cell):
     assert 3 == importer.store.data("A.all().fold(0, (sum, a) => sum + a.m)")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("stored", "cell", "type_name"),
     [

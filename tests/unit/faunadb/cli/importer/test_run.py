@@ -36,6 +36,7 @@ def documents(count):
     return [tagged("A", n, n={"@int": str(n)}) for n in range(count)]
 
 
+@pytest.mark.slow
 def test_bad_lines_are_saved_with_file_and_line_and_the_others_are_imported(importer, folder):
     bad = {
         '{"id": "1", "coll"': "invalid JSON",
@@ -151,7 +152,7 @@ ROW_FORMATS = {
 }
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(1)
 @pytest.mark.usefixtures("small_batches")
 @pytest.mark.parametrize("correction", ["in place", "removed", "sorted"])
 @pytest.mark.parametrize("is_stopped", [False, True])

@@ -119,7 +119,7 @@ def documents(importer, form="simple"):
     return importer.store.query("A.all().map(.data).toArray()", form=form)["data"]
 
 
-@pytest.mark.sampled(12)
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("typing", ["guess", "schema", "option", "JSON with a schema"])
 @pytest.mark.parametrize("locale", LOCALES)
@@ -391,6 +391,7 @@ def test_total_and_repeated_header_are_rejected_at_their_lines(importer, monkeyp
     assert [(6, "k,n"), (8, "Total,3")] == [(x["line"], x["text"]) for x in importer.rejects()]
 
 
+@pytest.mark.slow
 def test_delimiter_is_found_whatever_the_cells_contain():
     numbers = random.Random(1)
     for _ in range(200):

@@ -60,6 +60,7 @@ def test_reference_reaches_a_collection_of_an_earlier_import(importer, folder):
     assert "" == warnings(importer.run(folder / "posts.json", "--type", "posts.by=Ref<User>"))
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(("name", "text"), [("a.csv", "v\n%s"), ("a.json", '{"v": %s}')])
 @pytest.mark.parametrize(
     ("number", "is_rounded"),

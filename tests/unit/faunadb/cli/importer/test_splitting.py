@@ -5,6 +5,7 @@ import json
 import tracemalloc
 from unittest.mock import patch
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -53,6 +54,7 @@ def test_malformed_element_does_not_take_its_neighbours_with_it():
     assert [b'{"a": 1}', b'{"a": 2}'] == [lines[0].text, lines[-1].text]
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_with_an_array_on_one_line():
     element = json.dumps({"text": "x" * 4000}).encode()
     content = io.BytesIO(b'[{"data":[' + b",".join([element] * 5000) + b"]}]")

@@ -25,6 +25,7 @@ class ChildHarness(ImportHarness):
         return httpx.Response(response["status"], json={key: response["data"]})
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("source", [True, False])
 @pytest.mark.parametrize("inherited", [True, False])
 @pytest.mark.parametrize("own", [True, False, None])

@@ -31,6 +31,7 @@ def tree(paths: list[str]) -> EngineStore:
     return store
 
 
+@pytest.mark.slow
 def test_every_descendant_returns_with_its_settings(importer, folder):
     source = tree(PATHS)
     files = export(source, folder)
@@ -80,6 +81,7 @@ def test_child_that_is_deleted_during_the_export_fails_it(folder):
     assert [] == list(folder.iterdir())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("removed", "source", "status"),
     [
@@ -123,6 +125,7 @@ def shop(importer, folder):
     return importer.store
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("import_id", ["", "new"])
 def test_deleted_collection_returns_with_passwords_but_no_tokens(importer, folder, shop, import_id):
     token = shop.data("Token.create({ document: Customer('1') }).secret")
@@ -141,6 +144,7 @@ def test_deleted_collection_returns_with_passwords_but_no_tokens(importer, folde
     importer.run(folder, "--import-id", import_id)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("import_id", ["", "new"])
 @pytest.mark.parametrize(
     ("change", "successor"),

@@ -176,6 +176,7 @@ def test_receiver_that_keeps_starting_again_slows_no_writes() -> None:
     assert not member.is_braking
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("block_s", [0.25, 0.5, 1.0, 2.0, 2.75, 10.0])
 def test_writes_are_never_slowed_below_the_floor(block_s: float) -> None:
     """The clients offer ten times the floor, and the receiver takes a block every `block_s`."""

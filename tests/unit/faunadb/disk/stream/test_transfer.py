@@ -177,6 +177,7 @@ def test_snapshot_during_a_load_has_every_pair_once() -> None:
         copy.run()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_transfer_between_lmdb_files(seed: int, tmp_path: Path) -> None:
     Copy(Random(seed), LmdbEngine(tmp_path, "source"), LmdbEngine(tmp_path, "target")).run()

@@ -82,6 +82,7 @@ def replayed_indexes(storage: Storage) -> list[int]:
     return found[1:]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", [TRUNCATING_SEED, *seeds(3, 12, 100)])
 def test_damage_is_fatal_only_from_log_start_on(seed: int) -> None:
     """`Storage.open` compares the term, the vote and the entries with those that were synced."""

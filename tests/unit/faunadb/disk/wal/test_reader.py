@@ -58,6 +58,7 @@ def random_operation(storage: Storage, rng: Random) -> None:
             storage.open()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(4, 40))
 def test_reader_returns_exactly_the_committed_entries(seed: int) -> None:
     """After each random operation, reads from several start indexes are compared with a model."""

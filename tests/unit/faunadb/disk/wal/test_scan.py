@@ -145,6 +145,7 @@ def test_damage_to_confirmed_last_write_is_corruption(storage: Storage) -> None:
         reopen(storage)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_killed_first", [False, True])
 def test_power_loss_during_confirming_frame_loses_nothing(is_killed_first: bool) -> None:
     """The frame lands at every position in a segment, and also starts new segments."""

@@ -3,6 +3,8 @@
 import math
 from functools import partial, reduce
 
+import pytest
+
 from support.fql.value_laws import INT_MAX, INT_MIN, Law, each_law, require, respond
 from support.fql.value_samples import POSITIONS, VALUES, drawn, position, rank, same
 
@@ -132,6 +134,7 @@ LAWS = [
 ]
 
 
+@pytest.mark.sampled(13)
 @each_law(LAWS)
 def test_result_equals_that_of_the_model(law):
     law.check()

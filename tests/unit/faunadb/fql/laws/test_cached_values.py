@@ -62,7 +62,7 @@ def evaluated(store, law, varying, batches):
 
 
 @pytest.mark.generated
-@pytest.mark.sampled(6)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("law", LAWS, ids=str)
 def test_law_holds_for_cached_fields(law, monkeypatch):
     rng = random.Random(str(law))

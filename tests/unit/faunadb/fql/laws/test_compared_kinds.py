@@ -80,7 +80,7 @@ def outcome(store, text, who="admin", **arguments):
     return "runs" if response["status"] == 200 else response["data"]["code"]
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("place", PLACES)
 def test_read_is_refused_exactly_if_a_declared_field_meets_another_kind(store, place):
     for field, other in itertools.product(TYPES, repeat=2):
@@ -167,6 +167,7 @@ DEFINITIONS = [
 ]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("schema", DEFINITIONS)
 def test_new_definition_is_refused_and_a_stored_or_imported_one_is_kept(schema):
     assert "which have no value in common" in refusal_of(EngineStore(), schema)

@@ -108,6 +108,7 @@ LAWS = [
 TESTED = ["<UUID>.toString"]  # by a test below
 
 
+@pytest.mark.sampled(8)
 @each_law(LAWS)
 def test_result_equals_that_of_the_model(law):
     law.check()

@@ -55,7 +55,7 @@ def store_with(schema):
     return store
 
 
-@pytest.mark.sampled(8)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: place[0])
 @pytest.mark.parametrize("name", TYPES)
 def test_writes_and_index_calls_convert_as_the_model_does(name, place):

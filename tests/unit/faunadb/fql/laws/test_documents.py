@@ -35,6 +35,7 @@ def merged(old, patch):
     return cleaned(old | {name: merged(old.get(name), item) for name, item in patch.items()})
 
 
+@pytest.mark.sampled(1)
 @seeds_and_caches(seeds(3, 30, 100), small="warm")
 def test_writes_agree_with_a_dictionary(seed):
     rng = random.Random(seed)

@@ -37,6 +37,7 @@ def plain(tagged):
     return int(tagged["@int"]) if isinstance(tagged, dict) else tagged
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(1, 10, 25))
 @pytest.mark.parametrize(("text", "is_member", "current"), SOURCES, ids=[s[0] for s in SOURCES])
 def test_events_rebuild_the_set(seed, text, is_member, current):

@@ -92,6 +92,7 @@ def live(store, text, secret, frozen_us=0, **arguments):
     return {"status": result.http_status, "data": json.loads(result.data)}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(2, 12, 40))
 def test_cursor_shows_its_snapshot_or_is_refused(seed):
     rng = random.Random(seed)

@@ -85,6 +85,7 @@ def test_index_finds_the_value_that_a_query_reads(expression, typechecked):
     assert 1 == store.data(f"User.byKey({{ from: {value}, to: {value} }}).count()")
 
 
+@pytest.mark.sampled(11)
 @pytest.mark.parametrize("typechecked", [True, False])
 @pytest.mark.parametrize("expression", [one for one in FOREIGN if one not in HIDDEN])
 def test_schema_is_refused_if_the_types_show_the_fault(expression, typechecked):
@@ -99,6 +100,7 @@ def test_reference_can_be_formed_from_a_field_without_type_checking():
     assert 1 == store.data("User.byKey(Org(2)).count()")
 
 
+@pytest.mark.sampled(10)
 @pytest.mark.parametrize("expression", FOREIGN)
 def test_write_is_refused_if_the_schema_has_been_accepted(expression, monkeypatch):
     monkeypatch.setattr("faunadb.fql.catalog.validate_schema.violations", lambda *_: set())

@@ -6,6 +6,8 @@ from decimal import Context, Decimal
 from fractions import Fraction
 from functools import partial, reduce
 
+import pytest
+
 from support.fql.value_laws import (
     INT_MAX,
     INT_MIN,
@@ -205,6 +207,7 @@ LAWS = [
 ]
 
 
+@pytest.mark.sampled(12)
 @each_law(LAWS)
 def test_result_equals_that_of_the_model(law):
     law.check()

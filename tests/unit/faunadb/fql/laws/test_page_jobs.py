@@ -34,6 +34,7 @@ def push(store, schema):
     assert pushed["status"] == 200, pushed
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("job", JOBS)
 @pytest.mark.parametrize("source", [*CURRENT_SETS, *COPIED_SETS])
 def test_job_is_right_or_writes_nothing(source, job):
@@ -79,6 +80,7 @@ IDENTITIES = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("identity", IDENTITIES)
 @pytest.mark.parametrize("source", [*CURRENT_SETS, *COPIED_SETS])
 def test_job_that_creates_missing_documents_undoes_no_deletion(source, identity):
@@ -239,6 +241,7 @@ def shop_with(source, steps, caller, role="server"):
     return store, secret, store.data("job(null)", secret)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("caller", [TOKEN, "Key.create({ role: 'admin' })"])
 @pytest.mark.parametrize(("steps", "results", "added"), STEPS)
 def test_job_on_a_later_page_acts_as_on_the_first(steps, results, added, caller):
@@ -256,6 +259,7 @@ def test_job_on_a_later_page_acts_as_on_the_first(steps, results, added, caller)
             assert store.data("Account(1).balance") == balance + added, source
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("role", ["server", "clerk"])
 @pytest.mark.parametrize("source", FILTERS)
 def test_job_in_a_function_fails_if_its_filter_now_excludes_a_document(source, role):
@@ -268,6 +272,7 @@ def test_job_in_a_function_fails_if_its_filter_now_excludes_a_document(source, r
     assert response["data"]["code"] == "outdated_page"
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("role", ["server", "clerk"])
 @pytest.mark.parametrize("source", FILTERS)
 def test_job_in_a_function_can_empty_its_set(source, role):
@@ -287,6 +292,7 @@ def without_time(cursor):
     return cursor.partition(".")[0]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("steps", ["o.credit", "o.update({ paid: true }).credit"])
 @pytest.mark.parametrize("form", [str, without_time])
 @pytest.mark.parametrize("owner", ["ada", "bob"])

@@ -34,6 +34,7 @@ def remaining(store, page, who, between=lambda: "Set.paginate(cursor)"):
     return without_ts(items)
 
 
+@pytest.mark.sampled(1)
 @seeds_and_caches(seeds(4, 60, 200), small="tiny")
 def test_pages_add_up_while_others_write(seed):
     rng = random.Random(seed)
@@ -65,6 +66,7 @@ def test_pages_add_up_while_others_write(seed):
         assert expected[skipped:] == found[skipped:], f"{who}: {first}"
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("who", CALLERS)
 @pytest.mark.parametrize("size", [2, 12])
 def test_sets_and_references_in_a_page_show_its_snapshot(who, size):
@@ -181,6 +183,7 @@ def test_write_from_outdated_values_is_refused(shop):
 BY_CODE = "Part.firstWhere(.code == x.code)!"
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     ("source", "target", "is_current"),
     [

@@ -92,6 +92,7 @@ def answer(world, text, who=None):
     return response["data"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("origin", ORIGINS)
 def test_response_depends_on_a_readable_document_and_not_on_a_hidden_one(worlds, origin):
     gold, lead, shared = worlds

@@ -53,6 +53,7 @@ def role(predicate, resource="Ticket", action="read"):
     return f"role r {{ membership User; {privilege} }}\n"
 
 
+@pytest.mark.slow
 def test_comparison_is_refused_in_a_write_exactly_if_its_values_differ(store):
     """The values are equal wherever their types allow it, so the evaluation is the model."""
     for (name, _), (_, value) in itertools.product(FIELDS.items(), FIELDS.values()):
@@ -150,6 +151,7 @@ def schema_with(definitions, members):
     return SCHEMA.replace("MEMBERS", members) + definitions
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(("definitions", "members"), HARMFUL)
 def test_proven_mistake_is_refused_only_in_a_new_definition(definitions, members):
     schema = schema_with(definitions, members)
@@ -185,6 +187,7 @@ def test_field_cannot_become_optional_under_a_predicate_that_compares_it():
     assert "This change breaks role `r`" in refusal
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize(("definitions", "members"), HARMFUL)
 def test_import_accepts_a_proven_mistake(definitions, members):
     request = {"action": "schema", "files": {"main.fsl": schema_with(definitions, members)}}

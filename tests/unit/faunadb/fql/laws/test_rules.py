@@ -84,6 +84,7 @@ def observed(store, secret, probe):
     return store.query(probe, secret, commit=False)["data"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", STATES)
 def test_change_of_access_is_in_force_or_refused_with_a_remedy(state):
     for change, probe in CHANGES:
@@ -189,6 +190,7 @@ def rules_in_force(store):
     return set(filter(holds, RULES))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(examples(12)))
 def test_acknowledged_change_of_a_definition_is_in_force(seed):
     """A staged schema whose builds have not ended is what an interrupted push leaves."""

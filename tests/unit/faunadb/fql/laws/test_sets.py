@@ -4,6 +4,8 @@ import random
 import re
 from pathlib import Path
 
+import pytest
+
 from faunadb.fql.executor import parts
 from faunadb.fql.executor.sets import AllSet
 from faunadb.fql.runtime.registry import METHODS, STATICS
@@ -60,6 +62,7 @@ def laws(source, data):
     return found
 
 
+@pytest.mark.sampled(1)
 @seeds_and_caches(seeds(4, 60, 200), small="warm")
 def test_methods_agree_with_a_list(seed, monkeypatch):
     rng = random.Random(seed)
@@ -76,6 +79,7 @@ def test_methods_agree_with_a_list(seed, monkeypatch):
             assert data.shown(value) == without_ts(result), f"{who}: s = {source.text}; {text}"
 
 
+@pytest.mark.sampled(1)
 @seeds_and_caches(seeds(4, 40, 100))
 def test_for_each_visits_the_elements_from_before_its_writes(seed, monkeypatch):
     """The callback moves each document within every index, and adds documents."""

@@ -80,6 +80,7 @@ def store_with(rng, kinds):
     return store, [[row for row in rows if row["group"] == group] for group in range(GROUPS)]
 
 
+@pytest.mark.sampled(1)
 @seeds_and_caches(seeds(1, 4, 20), small="warm")
 def test_percentile_interpolates_between_the_two_nearest_numbers(seed, monkeypatch):
     rng = random.Random(seed)

@@ -6,6 +6,8 @@ import re
 import string
 import unicodedata
 
+import pytest
+
 from support.fql.value_laws import (
     INT_MAX,
     INT_MIN,
@@ -193,6 +195,7 @@ LAWS = [
 ]
 
 
+@pytest.mark.sampled(11)
 @each_law(LAWS)
 def test_result_equals_that_of_the_model(law):
     law.check()

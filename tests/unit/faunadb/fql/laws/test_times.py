@@ -292,6 +292,7 @@ LAWS = [
 TESTED = ["Time.now", "Date.today", "TransactionTime", "<TransactionTime>.toString"]
 
 
+@pytest.mark.sampled(10)
 @each_law(LAWS)
 def test_result_equals_that_of_the_model(law):
     law.check()

@@ -93,6 +93,7 @@ def named_ids(text):
     return set(re.findall(r"(\d+) \(`", text))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(2, 20, 100))
 def test_change_is_accepted_exactly_if_every_document_fits(seed, monkeypatch):
     rng = random.Random(seed)

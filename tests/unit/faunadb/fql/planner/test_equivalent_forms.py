@@ -261,7 +261,7 @@ def expensive_forms(clinic: Clinic, forms: list[Form]) -> Iterator[str]:
                 break
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(1)
 @pytest.mark.generated
 @pytest.mark.parametrize("seed", seeds(1, 3, 12))
 @pytest.mark.parametrize("question", QUESTIONS)

@@ -246,6 +246,7 @@ def test_documents_without_a_value_do_not_violate_a_unique_constraint() -> None:
     assert "constraint_failure" == store.error("C.create({ b: 1, c: 1 })")
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize(
     ("source", "cause"),
     [

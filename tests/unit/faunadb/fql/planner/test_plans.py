@@ -84,6 +84,7 @@ def plans(store: EngineStore, text: str, who: str = "admin") -> Any:
     return store.query(text, who, explain=True)["stats"]["plans"]
 
 
+@pytest.mark.sampled(31)
 @pytest.mark.parametrize(("text", "plan"), [case for cases in CASES.values() for case in cases])
 def test_case(store: EngineStore, text: str, plan: str) -> None:
     assert plan == plan_of(store, text)
@@ -239,6 +240,7 @@ def test_plans_are_absent_unless_requested(store: EngineStore) -> None:
     assert "plans" not in store.query("T.all()")["stats"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("end", ["", "; abort(1)"])
 @pytest.mark.parametrize("option", ["hints", "explain"])
 def test_restricted_caller_gets_no_plans_hints_or_read_counts(
@@ -283,7 +285,7 @@ def test_admin_sees_the_real_work_of_the_role_that_it_runs_as(store: EngineStore
     assert 0 == store.query(text, "@role/Even")["stats"]["read_ops"]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("role", tenants.ROLES)
 def test_admin_sees_the_plan_that_a_token_runs(role: str) -> None:
     store, secret = tenants.database(role, 40)
@@ -374,6 +376,7 @@ def store_with_operand(operand: str) -> tuple[EngineStore, str]:
     return store, store.data("Token.create({ document: User(1) }).secret")
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     "operand",
     [

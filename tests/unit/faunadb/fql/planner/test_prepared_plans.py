@@ -310,6 +310,7 @@ def test_query_that_changes_the_schema_leaves_no_plan_behind(store: EngineStore)
     assert_same_responses(store, read, "admin")
 
 
+@pytest.mark.slow
 def test_schemas_with_the_same_database_and_version_share_no_plan() -> None:
     stores = [new_store(INDEXES), new_store(OTHER_INDEXES)]  # As after a lost leadership.
     assert stores[0].now_us == stores[1].now_us
@@ -449,7 +450,7 @@ def test_plan_names_the_cause_if_it_is_not_prepared(
     assert {cause} == causes(store, text, who)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["admin", "@doc/Owner/1"])
 def test_hints_are_those_of_planning_with_the_values(store: EngineStore, who: str) -> None:
     sources = [*SETS, "C.where(.other == 1)", "C.where(.a == x && .other == 1)", "C.all()"]

@@ -46,6 +46,7 @@ def outcome(store: EngineStore, text: str, who: str) -> tuple[Any, str]:
     return response["data"], response["summary"]
 
 
+@pytest.mark.slow
 def test_count_without_its_order_equals_the_count_of_the_sorted_set(store: EngineStore) -> None:
     sources = ("all()", "byTeam(3)", "where(.team > 1)", "all().map(.none)", "all().take(3)")
     keys = (".team", "desc(.ts), .id", ".none", ".team, .none.x", ".failing", "e => log(1)", "")
@@ -62,7 +63,7 @@ def test_count_without_its_order_equals_the_count_of_the_sorted_set(store: Engin
         assert expected == outcome(store, text, who), (who, text)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("elements_max", [1, operands.LISTED_ELEMENTS_MAX])
 def test_filter_with_a_listed_set_equals_a_scan(store: EngineStore, elements_max: int) -> None:
     teams = (

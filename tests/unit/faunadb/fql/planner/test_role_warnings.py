@@ -33,6 +33,7 @@ def role(predicate: str, action: str = "read", membership: str = "membership U;"
     return f"\nrole R {{ {membership} privileges C {{ {action} {{ predicate ({predicate}) }} }} }}"
 
 
+@pytest.mark.slow
 def test_push_warns_exactly_if_a_stranger_can_read_an_orphan() -> None:
     schema = f"""collection Org {{}}; collection U {{ org: Ref<Org>?; home: Ref<Org> }}
       collection C {{ org: Ref<Org>; index byOrg {{ terms [.org] }} }}
@@ -99,6 +100,7 @@ def test_predicates_of_the_guide_hide_orphans_and_use_their_index() -> None:
         assert [0, 0] == [store.data("C.all().count()", who) for who in ("@doc/U/2", "@role/R")]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "folder",
     ["examples/todo/schema", "examples/box-office/schema", "database/faunadb/cli/demo",

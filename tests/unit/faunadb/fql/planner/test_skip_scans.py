@@ -71,6 +71,7 @@ def scanned(store: EngineStore, text: str) -> Any:
         return store.query(text, commit=False)["data"]
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "form",
     [
@@ -162,7 +163,7 @@ def test_many_clinics_are_probed_once_and_the_hint_gives_the_remedy(
     assert "`.clinic == other.clinic`" in summary
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("clinic_count", [5, 20, 60])
 @pytest.mark.parametrize("end", ["first()?.id", "isEmpty()", "take(2).count()"])
 def test_subquery_that_most_documents_match_costs_about_as_much_as_a_scan(

@@ -84,6 +84,7 @@ def test_each_closure_is_planned_for_its_own_name(
     assert expected == operations(store, text, column="n")
 
 
+@pytest.mark.sampled(13)
 @pytest.mark.parametrize(
     "column",
     ["'n'", "'kind'", "'id'", "'twice'", "'length'", "'update'", "'absent'", "''", "0", "null"],

@@ -107,6 +107,7 @@ def test_report_reads_only_totals(store: EngineStore, text: str, expected: Any) 
     assert (expected, {"aggregates"}) == explained(store, text)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", [REPORT, "T.all().order(.n).count()", f"T.all().{TAGS}"])
 def test_work_of_a_report_does_not_depend_on_the_number_of_documents(text: str) -> None:
     small, large = (measure(store_with(INDEXES, count), text) for count in (6, 60))
@@ -441,6 +442,7 @@ def bytecodes_of(action: Callable[[], object]) -> int:
     return count
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "write",
     [

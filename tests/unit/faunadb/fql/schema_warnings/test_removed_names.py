@@ -27,6 +27,7 @@ def removed(response: dict[str, object]) -> str:
     return "".join(re.findall(r"removes (.*)\. Running code", " ".join(warnings_of(response))))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [

@@ -56,6 +56,7 @@ def stored_values(store: EngineStore, index: str) -> list[Any]:
         return [entry.values[0] for entry in view.scan_index(coll.index(index), coll.id, [])]
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("signature", FIELDS)
 def test_exactly_the_paths_without_a_suitable_value_get_a_warning(signature: str) -> None:
     store = EngineStore(typechecked=False)

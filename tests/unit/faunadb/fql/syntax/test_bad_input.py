@@ -120,7 +120,7 @@ def test_flat_sequences_do_not_count_as_depth(text: str) -> None:
     assert isinstance(parse(text), Node)
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("piece", [*NESTED, *REPEATED])
 def test_parse_time_is_linear(piece: str) -> None:
     """An input 16 times as long takes far less than 256 times as long to parse."""

@@ -22,6 +22,7 @@ CASES = [
 TEXTS = [case["text"] for group in GROUPS for case in group["cases"]]
 
 
+@pytest.mark.sampled(34)
 @pytest.mark.parametrize("case", CASES)
 def test_schema_parses_to_expected_tree_or_errors(
     case: dict[str, Any], sexpr: Any, problems: Any

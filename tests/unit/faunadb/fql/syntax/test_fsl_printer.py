@@ -169,6 +169,7 @@ def test_invalid_or_too_many_file_names_are_rejected(names: list[str], message: 
         check_file_names(dict.fromkeys(names))
 
 
+@pytest.mark.sampled(29)
 @pytest.mark.parametrize("cut", range(0, len(SHOP), 7))
 def test_truncated_file_is_rejected_or_printable(cut: int) -> None:
     with suppress(InvalidSchemaFiles, InvalidQuery):

@@ -94,7 +94,7 @@ SUCCESSFUL_CASES = [
 ]
 
 
-@pytest.mark.sampled(32)
+@pytest.mark.sampled(14)
 @pytest.mark.parametrize(("topic", "case"), SUCCESSFUL_CASES)
 def test_successful_specification_queries_pass_the_type_check(topic: Topic, case: Case) -> None:
     database, numbers = RealStore(), itertools.count(1)

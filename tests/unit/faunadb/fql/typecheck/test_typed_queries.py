@@ -39,6 +39,7 @@ def checked(store: EngineStore, text: str, who: str = ADMIN, **arguments: Any) -
     return store.query(text, who, commit=False, typecheck=True, **arguments)
 
 
+@pytest.mark.sampled(25)
 @pytest.mark.parametrize(("text", "arguments"), VALID, ids=[entry[0] for entry in VALID])
 def test_valid_query_runs(store: EngineStore, text: str, arguments: dict[str, Any]) -> None:
     response = checked(store, text, **arguments)
@@ -59,6 +60,7 @@ def test_likely_mistake_runs_with_one_warning(
     assert message in response["summary"]
 
 
+@pytest.mark.sampled(27)
 @pytest.mark.parametrize(
     ("text", "message", "arguments"), MISTAKES, ids=[entry[0] for entry in MISTAKES]
 )
@@ -176,6 +178,7 @@ HOSTILE = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("text", HOSTILE.values(), ids=HOSTILE.keys())
 def test_hostile_query_is_accepted_after_bounded_work(
     text: str, monkeypatch: pytest.MonkeyPatch
@@ -226,6 +229,7 @@ def _most_calls_between_time_checks(text: str) -> int:
     return max(calls)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("wide", WIDE_TYPES.values(), ids=WIDE_TYPES.keys())
 @pytest.mark.parametrize(("start", "part", "end"), REPETITIONS)
 def test_repeated_use_of_a_wide_type_does_not_postpone_the_time_limit(
@@ -243,6 +247,7 @@ WIDE_PARAMETERS = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("wide", WIDE_PARAMETERS.values(), ids=WIDE_PARAMETERS.keys())
 @pytest.mark.parametrize("signature", ["(...$) => 1", "((...$) => 1) & ((...Any) => 2)"])
 def test_many_arguments_for_a_wide_parameter_do_not_postpone_the_time_limit(
@@ -255,6 +260,7 @@ def test_many_arguments_for_a_wide_parameter_do_not_postpone_the_time_limit(
     assert many < 2 * few
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("wide", WIDE_PARAMETERS.values(), ids=WIDE_PARAMETERS.keys())
 @pytest.mark.parametrize("wrapper", ["($)?", "($ | true)", "[$]?", "Array<$>?", "{ a: $ }?"])
 def test_nesting_of_a_wide_written_type_does_not_postpone_the_time_limit(

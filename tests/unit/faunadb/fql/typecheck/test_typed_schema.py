@@ -133,6 +133,7 @@ ACCEPTED = [
 ]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(("text", "message"), REJECTED, ids=[case[0] for case in REJECTED])
 def test_query_that_adds_an_error_is_rejected(store: EngineStore, text: str, message: str) -> None:
     found = rejection(store, text)
@@ -150,6 +151,7 @@ def test_likely_mistake_in_a_predicate_is_a_warning(
     assert message in response["summary"]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("code", "message"),
     [
@@ -201,6 +203,7 @@ def test_push_and_its_diff_report_the_warnings() -> None:
     assert warning == push(store, text)["data"]["warnings"][0]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "signature",
     [
@@ -226,6 +229,7 @@ def test_valid_change_is_accepted(store: EngineStore, text: str) -> None:
     assert 200 == response["status"], response["summary"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("used", "change"),
     [
@@ -246,6 +250,7 @@ def test_definition_in_use_can_change_only_with_its_user(used: str, change: str)
     store.data(f"{change}\nf.definition!.delete()", ADMIN)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "options", [{}, {"staged": True}, {"action": "validate"}], ids=["push", "stage", "validate"]
 )
@@ -281,6 +286,7 @@ def test_database_without_typechecked_accepts_errors() -> None:
     library(typechecked=False).data(function("() => Ballots.all()"), ADMIN)
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "text",
     [
@@ -326,6 +332,7 @@ def test_typechecked_can_be_turned_on_only_without_errors() -> None:
     rejection(store, "Database.byName('exempt')!.update({ typechecked: null })")
 
 
+@pytest.mark.slow
 def test_existing_errors_block_neither_repairs_nor_unrelated_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

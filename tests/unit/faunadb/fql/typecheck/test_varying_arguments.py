@@ -88,7 +88,7 @@ def check(store: EngineStore, request: dict[str, Any]) -> int:
     return checked.http_status
 
 
-@pytest.mark.sampled(8)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("use", "values"), USES, ids=[use for use, _ in USES])
 def test_right_use_of_a_key_is_accepted(store: EngineStore, use: str, values: list[Any]) -> None:
     for (form, wrap), value in product(FORMS.items(), values):

@@ -368,6 +368,7 @@ def test_json_encoder_escapes_nul() -> None:
     assert b"\x00" not in msgspec.json.encode("\0ts\0")
 
 
+@pytest.mark.sampled(32)
 @pytest.mark.parametrize("form", [Format.TAGGED, Format.SIMPLE])
 @pytest.mark.parametrize("fraction_us", [0, 1, 10, 100, 1000, 120_000, 123_400, 999_999])
 @pytest.mark.parametrize("seconds", [-1, 0, 1_676_030_400, 253_402_300_799, 253_402_300_800])

@@ -108,6 +108,7 @@ def test_one_skewed_clock_does_not_affect_timestamps(skewed_index: int, skew_us:
     )
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
 def test_leadership_moves_to_member_with_correct_clock(skew_us: int) -> None:
     """Two skewed members do not transfer leadership back and forth (safety rule 11)."""
@@ -164,7 +165,7 @@ def test_new_leader_starts_above_all_issued_timestamps(three: Cluster) -> None:
     assert later.txn_ts > earlier.txn_ts
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
 @pytest.mark.parametrize(("skewed_host", "down"), [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)])
 def test_writes_succeed_with_one_clock_skewed_and_one_member_down(

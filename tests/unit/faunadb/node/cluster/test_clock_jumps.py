@@ -63,7 +63,7 @@ def stored_versions(host: Host) -> int:
         return len(list(reader.scan(keys.DOCUMENTS, keys.successor(keys.DOCUMENTS))))
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("skew_us", [YEAR_US, 30 * SECOND_US, -YEAR_US])
 @pytest.mark.parametrize(("size", "wrong"), [(1, 1), (3, 1), (3, 2), (3, 3)])
 def test_short_jump_does_not_move_cluster_time(size: int, wrong: int, skew_us: int) -> None:

@@ -64,6 +64,7 @@ def test_wait_behind_stalled_compaction_is_bounded() -> None:
     assert [False, False, False, True] == granted
 
 
+@pytest.mark.slow
 def test_heavy_apply_load_triggers_early_eviction(one: Host) -> None:
     """The member checks once, on the next tick, which entries it can evict from memory."""
     before = one.snapshots.ticks

@@ -65,6 +65,7 @@ def test_writes_need_free_space_on_majority(three: Cluster) -> None:
     leader.data("A.create({})")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("short_count", "transfers"), [(1, True), (2, False), (3, False)])
 def test_leader_low_on_space_transfers_leadership_if_that_helps(
     three: Cluster, short_count: int, *, transfers: bool
@@ -110,6 +111,7 @@ def test_full_disk_accepts_internal_entries(one: Host) -> None:
     assert one.member.core.last.index > last
 
 
+@pytest.mark.slow
 def test_index_build_waits_for_free_space(one: Host) -> None:
     for number in range(SYNC_BUILD_DOCUMENTS_MAX + 1):
         one.data(f'A.create({{name: "{number}"}})')
@@ -143,6 +145,7 @@ def test_index_build_leaves_the_last_space_to_writes_and_says_so(one: Host) -> N
     assert 2 == one.data("A.byN(1).count()")
 
 
+@pytest.mark.slow
 def test_paused_index_build_does_not_block_version_removal(one: Host) -> None:
     def is_stored() -> bool:
         one.state.flush()
@@ -253,6 +256,7 @@ def test_idempotency_records_expire_while_writes_are_refused(one: Host) -> None:
     assert not has_records()
 
 
+@pytest.mark.slow
 def test_truncated_entries_release_their_space(three: Cluster) -> None:
     """Otherwise all later writes stay claimed until the log is as long as it was."""
     old = three.leaders()[-1]

@@ -111,6 +111,7 @@ def assert_answers(leader, numbers):
     assert sorted(numbers.values()) == leader.data("T.sorted().toArray().map(.n)")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("visited_max", [7, 1000])
 def test_check_counts_the_equal_numbers_that_an_earlier_release_has_admitted(
     monkeypatch, visited_max
@@ -128,6 +129,7 @@ def test_check_counts_the_equal_numbers_that_an_earlier_release_has_admitted(
     assert [1] == [index.duplicates for index in schema.names["T"].constraints]
 
 
+@pytest.mark.slow
 def test_index_that_is_right_keeps_its_entries_history_and_cursors():
     leader = filled()
     cursor = leader.data("T.byTag('a').map(.code).paginate(38).after")
@@ -220,6 +222,7 @@ def test_entries_that_an_earlier_python_has_computed_are_repaired(expression, te
     assert [1, 1] == data(counts)
 
 
+@pytest.mark.slow
 def test_new_leader_continues_a_check():
     leader = filled(off_by_one, size=3)
     leader.workers.holds_builds = True
@@ -235,6 +238,7 @@ def test_new_leader_continues_a_check():
     assert_answers(successor, {one: one % 4 for one in range(40)})
 
 
+@pytest.mark.slow
 def test_repaired_index_gives_no_wrong_answer_about_the_past():
     leader = filled(off_by_one)
     before = leader.data("Time.now()")
@@ -313,6 +317,7 @@ def test_history_is_kept_for_a_check_that_advances():
     assert 1 == removable_versions(leader, HALF_HOUR_US)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", by_effort([1], [1, 4, 7, 18, 40, 54]))
 def test_check_without_spare_space_writes_nothing_keeps_no_history_and_ends_later(
     monkeypatch, steps
@@ -387,6 +392,7 @@ def test_check_that_has_lost_its_history_begins_again():
     assert 1 == leader.data("T.search('lost').count()")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["documents", "entries", "rewrite", "sweep"])
 def test_check_continues_from_a_position_with_a_single_sum(monkeypatch, phase):
     """Version 0.6.0 has stored such positions."""
@@ -407,6 +413,7 @@ def test_check_continues_from_a_position_with_a_single_sum(monkeypatch, phase):
 WITH_REFERENCE = "T.create({ id: 70, n: 1, org: Org.create({ name: 'acme' }) }).id"
 
 
+@pytest.mark.slow
 def test_index_with_an_entry_that_cannot_be_computed_stops_answering():
     leader = filled(extra=WITH_REFERENCE)
     cursor = leader.data("T.byKey(1).paginate(1).after")
@@ -447,6 +454,7 @@ def test_index_that_a_staged_collection_shares_is_separated(monkeypatch):
     assert [1, 0, 0, 1] == leader.data(counts)
 
 
+@pytest.mark.slow
 def test_check_gives_way_to_a_build():
     leader = filled(extra="Set.sequence(0, 70).forEach(n => Org.create({ n: n }))")
     leader.data("Set.sequence(0, 70).forEach(n => Org.create({ n: n }))")
@@ -462,6 +470,7 @@ def test_check_gives_way_to_a_build():
     assert kinds.count(True) <= 2
 
 
+@pytest.mark.slow
 def test_check_whose_steps_fail_is_postponed_and_fails_no_index(monkeypatch):
     monkeypatch.setattr(index_builder, "CHECK_PAUSE_S", 2)
     leader = filled(off_by_one)

@@ -132,6 +132,7 @@ def test_reservation_follows_a_read_set_that_changes(leader: Host) -> None:
     assert [200, 200] == statuses([*long, *waiting])
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "text",
     [
@@ -361,6 +362,7 @@ def test_waiting_writes_move_to_the_next_leader() -> None:
     assert 4 == new.data("Job.byId(1)!.n")
 
 
+@pytest.mark.slow
 def test_back_to_back_reservations_leave_half_of_the_time_to_other_writes(leader: Host) -> None:
     """Each attempt takes 0.5 s, and a new long write is sent for each one that ends."""
     long = [send(leader, UPDATE_ALL) for _ in range(4)]
@@ -406,6 +408,7 @@ KEY, TOKEN = "Key.create({role: 'r'})", "Token.create({document: Job.byId(2)})"
 LOG_IN = "{resource: 'logIn', actions: {call: true}}"
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("secret", "privilege", "text", "reserves"),
     [
@@ -438,7 +441,7 @@ def test_backend_holds_up_writes_and_a_visitor_does_not(
     assert [200] == statuses([*long])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("arrivals", [2, 3, 5])
 def test_long_writes_keep_committing_when_more_arrive_than_can_get_a_turn(
     leader: Host, arrivals: int
@@ -550,7 +553,7 @@ def test_short_write_waits_for_every_reservation_that_covers_it(leader: Host) ->
     assert [200] == statuses([*waiting])
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("sample_keys", [0, reservations.SAMPLE_KEYS_MAX])
 @pytest.mark.parametrize("seed", range(8))
 def test_long_writes_with_random_overlaps_never_deadlock(
@@ -602,6 +605,7 @@ def test_conflict_with_an_expiry_names_the_ttl(leader: Host) -> None:
     assert "`ttl`" in str(long[0])
 
 
+@pytest.mark.slow
 def test_write_that_reads_two_busy_documents_is_not_overtaken_forever(leader: Host) -> None:
     """Two streams of long writes reserve one of the documents each, at alternating times."""
     running: list[tuple[int, Callable[[], None]]] = []

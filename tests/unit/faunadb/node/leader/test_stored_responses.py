@@ -65,6 +65,7 @@ def send(host: Host, text: str, request_id: RequestId, **options: Any) -> QueryR
     return outcomes[0]
 
 
+@pytest.mark.slow
 def test_query_text_is_not_stored(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     logged: list[object] = []
     submit = host.log.submit

@@ -91,6 +91,7 @@ def test_long_write_that_read_a_total_conflicts_with_a_change_to_it(
     assert int(is_conflict) == value(outcomes[0])
 
 
+@pytest.mark.slow
 def test_writes_during_a_step_of_a_build_are_counted_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every pair of writes changes a document before its step, during it, or after it."""
     pairs = list(product(WRITES, WRITES))

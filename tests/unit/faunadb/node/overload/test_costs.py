@@ -53,6 +53,7 @@ def test_invalid_body_has_a_shape(body: bytes) -> None:
     assert shape_of(Query(Fql(b""))) == shape_of(Query(Fql(body)))
 
 
+@pytest.mark.slow
 def test_template_near_the_recursion_limit_has_a_shape() -> None:
     for depth in range(300, 800):
         assert shape_of(Query(Fql(b'{"query":' + b'{"fql":[' * depth + b"]}" * depth + b"}")))

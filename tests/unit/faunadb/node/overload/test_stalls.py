@@ -172,7 +172,7 @@ def feed(world: World, secret: str) -> Host:
     return world.follower
 
 
-@pytest.mark.sampled(6)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", ["token", "role key", "server key"])
 @pytest.mark.parametrize("work", [read, write, forwarded_write, later_turn, live_query, feed])
 def test_work_of_any_kind_stalls_only_once(
@@ -188,7 +188,7 @@ def test_work_of_any_kind_stalls_only_once(
     assert [host] == moved
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", SECRETS)
 def test_stall_moves_its_group_in_its_top_level_database(world: World, kind: str) -> None:
     paths = [("a",), ("a", "left"), ("a", "right"), ("b",)]
@@ -207,6 +207,7 @@ def test_stall_moves_its_group_in_its_top_level_database(world: World, kind: str
     assert not world.uses_worker(world.leader, Caller(path=("a", "left")))
 
 
+@pytest.mark.slow
 def test_new_secrets_scopes_and_databases_allow_only_a_few_stalls(world: World) -> None:
     world.add_database("a")
     world.add_database("b")
@@ -342,6 +343,7 @@ def test_move_ends(world: World) -> None:
     assert not world.uses_worker(world.leader, caller)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("scope", ["", ":server", ":@role/writer", ":a:admin", ":a:@role/writer"])
 def test_root_secret_is_never_moved(world: World, scope: str) -> None:
     world.add_database("a")

@@ -74,6 +74,7 @@ def events_after(predicate: Any, source: str, change: str | None, history_days: 
     return [event.get("data") or event["error"] for event in events]
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(("predicate", "source"), READERS)
 def test_event_is_right_if_the_history_suffices(predicate: Any, source: str) -> None:
     for change in CHANGES.values():
@@ -200,6 +201,7 @@ def shown(page: dict[str, Any]) -> list[Any]:
     ]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds(2, 6))
 @pytest.mark.parametrize("case", DEPENDENT, ids=str)
 def test_events_are_those_of_a_complete_history_up_to_an_error(case: Any, seed: int) -> None:

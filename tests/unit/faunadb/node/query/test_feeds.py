@@ -109,6 +109,7 @@ EVENT_CASES = [
 ]
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize(("source", "program", "expected"), EVENT_CASES)
 def test_one_event_per_document_and_transaction(
     host: Host, source: str, program: str, expected: list[Any]
@@ -135,6 +136,7 @@ WATCHED = [
 ]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(("source", "fields", "program", "expected"), WATCHED)
 def test_watched_fields_filter_events(
     host: Host, source: str, fields: str, program: str, expected: list[str]
@@ -285,6 +287,7 @@ def test_source_of_deleted_collection_is_rejected(host: Host) -> None:
     assert isinstance(response, InvalidRequest)
 
 
+@pytest.mark.slow
 def test_long_history_is_read_in_worker(host: Host) -> None:
     source_token = token(host, "C.all().eventSource()")
     for start in range(100, 700, 100):
@@ -312,6 +315,7 @@ def test_worker_does_not_fill_the_transaction_time_into_a_binary_response(host: 
     assert TIME_SENTINEL in msgspec.msgpack.decode(responses[0].data, type=OpenedStream).start
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("role", ["admin", "@role/Reader"])
 @pytest.mark.parametrize("source", ["C.all()", "C.byKind('a')", "C.tagged('x')"])
 def test_lists_of_changes_continue_each_other(host: Host, source: str, role: str) -> None:

@@ -58,6 +58,7 @@ def forget_history(store: EngineStore, name: str) -> None:
         writer.delete_many(older)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("change", UNRELATED)
 def test_pages_and_events_survive_an_unrelated_change(store: EngineStore, change: str) -> None:
     user = store.data(LOGIN)

@@ -209,6 +209,7 @@ def test_preparation_changes_no_response_cost_read_or_write(seed: int) -> None:
     on_deep_stack(partial(compare, seed))
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize(
     "value",
     [

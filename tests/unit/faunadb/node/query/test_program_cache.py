@@ -97,6 +97,7 @@ def test_follower_keeps_no_write_that_it_forwards(three: Cluster) -> None:
     assert 0 == len(follower.engine.programs._prepared)
 
 
+@pytest.mark.slow
 def test_long_query_is_compiled_in_worker(programs: ProgramCache) -> None:
     """Compiling it would block the event loop for about 100 ms."""
     query = Query(Fql(b'{"query":"[%s]"}' % b",".join([b"1"] * 10_000)))

@@ -59,6 +59,7 @@ def grant(store: EngineStore, predicate: str) -> None:
     store.data(role, p=predicate)
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("read", READS)
 def test_later_build_does_not_change_an_event(store: EngineStore, read: str) -> None:
     token = store.data(f"T.all().map(t => [{read}]).eventSource()")

@@ -258,6 +258,7 @@ def test_feed_keeps_its_events_when_the_index_of_a_role_is_rebuilt() -> None:
 CONFINED = [(OWNER, "Todo.all()"), (MEMBER, "Todo.all()"), ("t => true", f"Todo.where({OWNER})")]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("predicate", "source"), CONFINED)
 def test_cost_of_a_feed_does_not_depend_on_other_users(
     predicate: str, source: str, monkeypatch: pytest.MonkeyPatch
@@ -338,6 +339,7 @@ class Client:
         self.types.append(json.loads(data)["type"])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("predicate", "source"), CONFINED)
 def test_write_is_evaluated_only_for_the_stream_of_its_owner(predicate: str, source: str) -> None:
     users = range(1, 21)

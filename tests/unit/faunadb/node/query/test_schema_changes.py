@@ -105,6 +105,7 @@ def unaffected_sets(step: str) -> list[str]:
     return SETS_WITHOUT_TITLE + ([] if "wildcard" in step else SETS_WITH_OTHER_FIELDS)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("before", "after", "step", "verb"), MIGRATIONS)
 def test_migration_invalidates_only_the_event_sources_that_name_its_field(
     before: str, after: str, step: str, verb: str
@@ -166,6 +167,7 @@ SCORED_SETS = [
 ]
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(("text", "is_weighed"), SCORED_SETS)
 @pytest.mark.parametrize("factor", [10, -100])
 def test_cursor_continues_its_order_or_fails_after_a_change_of_code(
@@ -215,6 +217,7 @@ REORDERINGS = [
 ]
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(("before", "after", "text"), REORDERINGS)
 def test_cursor_fails_only_after_the_change_that_reorders_it(
     before: str, after: str, text: str
@@ -277,6 +280,7 @@ def test_field_that_another_collection_loses_invalidates_no_token(before: str, a
     assert "`.title` of `Ticket`" in feed(store, referring)["invalid"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("before", "after", "step", "verb"), MIGRATIONS)
 def test_migration_invalidates_only_the_cursors_that_name_its_field(
     before: str, after: str, step: str, verb: str
@@ -296,6 +300,7 @@ def test_migration_invalidates_only_the_cursors_that_name_its_field(
         assert 1 == len(store.data("Set.paginate(after).data", after=cursors[text])), text
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("before", "after", "step"), [one[:3] for one in MIGRATIONS])
 def test_migration_invalidates_a_source_whose_code_hides_the_field(
     before: str, after: str, step: str

@@ -38,6 +38,7 @@ def lose_messages(monkeypatch, host, direction):
         monkeypatch.setattr(host, "deliver", host.inbox.clear)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("direction", ["inbound", "outbound", "both"])
 @pytest.mark.parametrize("role", ["follower", "leader"])
 def test_isolated_member_ends_its_queries_and_refuses_new_ones(

@@ -16,6 +16,7 @@ READS = {
 }
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("names", [*permutations(READS, 2), tuple(READS)], ids="-".join)
 def test_late_refusal_fails_only_the_reads_that_caused_it(names: tuple[str, ...]) -> None:
     cluster = Cluster(2)

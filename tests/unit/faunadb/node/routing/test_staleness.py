@@ -79,6 +79,7 @@ def test_read_waits_for_the_clients_last_transaction() -> None:
     assert [1] == [value(outcome) for outcome in outcomes]
 
 
+@pytest.mark.slow
 def test_client_that_alternates_between_members_never_waits_for_the_leader() -> None:
     cluster, leader, _ = start()
     followers = cluster.others(leader)

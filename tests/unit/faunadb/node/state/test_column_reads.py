@@ -148,6 +148,7 @@ def test_paused_reports_see_their_own_times_whatever_happens_to_their_table(seed
 # ---------------------------------------------------------------- the event loop
 
 
+@pytest.mark.slow
 def test_filling_pauses_and_stays_on_the_event_loop_beyond_the_limits_of_a_query(monkeypatch):
     """Each document takes so long that the query would otherwise move to a worker."""
     documents = 4000
@@ -173,6 +174,7 @@ def test_filling_pauses_and_stays_on_the_event_loop_beyond_the_limits_of_a_query
     assert max(map(int.__sub__, decoded[1:], decoded)) <= BLOCK_PAIRS_MAX
 
 
+@pytest.mark.slow
 def test_report_that_moves_to_a_worker_leaves_its_segments(monkeypatch):
     leader = leader_with(2000)
     monkeypatch.setattr(segments, "ROWS_MAX", 256)
@@ -213,6 +215,7 @@ def test_snapshot_clears_the_cache():
     assert sum(range(DOCUMENTS)) == leader.data(SUM)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_cache")
 def test_standby_reports_show_what_it_has_replayed(monkeypatch):
     sites = Sites(monkeypatch)

@@ -42,6 +42,7 @@ def settled(host: Host) -> int:
     return stored_index(host)
 
 
+@pytest.mark.slow
 def test_reads_after_each_write_cause_no_store_transaction(three: Cluster) -> None:
     (leader,) = three.leaders()
     leader.data("A.create({id: 77, n: 0}).n")

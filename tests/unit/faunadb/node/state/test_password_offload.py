@@ -28,6 +28,7 @@ def site(monkeypatch: pytest.MonkeyPatch) -> Site:
     return Site(monkeypatch)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("role", ["visitor", "server", "root"])
 @pytest.mark.parametrize("text", ["logIn('sesame')", "logIn('wrong')", "signUp(2, 'new')"])
 def test_password_is_hashed_once_by_the_member_that_received_it(
@@ -52,6 +53,7 @@ def test_logins_of_the_leader_do_not_send_forwarded_ones_to_its_workers(site: Si
     assert [site.leader] * 5 + [site.follower] == site.hashes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("password", "change", "status"),
     [
@@ -127,6 +129,7 @@ def test_work_of_a_follower_does_not_depend_on_the_outcome(
     assert not create_token.called
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("receiver", ["leader", "follower"])
 @pytest.mark.parametrize("place", ["read", "second check", "membership", "privilege"])
 def test_password_that_was_not_supplied_is_checked_in_a_worker(

@@ -103,6 +103,7 @@ def test_former_leader_returns_the_memory_of_its_proposals() -> None:
     assert 0 == leader.member.memory.backlog.used
 
 
+@pytest.mark.slow
 def test_follower_refuses_large_appends_while_its_store_is_behind(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -176,6 +177,7 @@ def test_refused_work_has_no_effect_and_all_memory_is_returned(seed: int) -> Non
     assert [(0, 0)] * 3 == [(each.client_bytes, each.backlog.used) for each in budgets]
 
 
+@pytest.mark.slow
 def test_write_counts_the_objects_of_its_keys_on_every_member_until_it_is_stored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -224,7 +226,7 @@ def test_oversized_write_counts_until_its_objects_are_freed(monkeypatch):
     assert [(0, 0)] == left_at_release
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("has_conflict", [False, True])
 def test_large_write_is_freed_without_the_garbage_collector(*, has_conflict: bool) -> None:
     """A member collects its oldest objects only after millions of allocations."""
@@ -252,7 +254,7 @@ def test_large_write_is_freed_without_the_garbage_collector(*, has_conflict: boo
         gc.enable()
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_proposed", [False, True])
 def test_deposed_leader_frees_its_write_without_the_garbage_collector(*, is_proposed: bool) -> None:
     """Otherwise each election under load would leave a whole write in the member's memory."""

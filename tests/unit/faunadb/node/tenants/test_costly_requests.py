@@ -143,7 +143,7 @@ def tenant(generator: random.Random) -> Tenant:
     return Tenant(generator)
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("secret", SECRETS)
 def test_work_before_admission_is_bounded(
     tenant: Tenant, generator: random.Random, secret: str
@@ -174,7 +174,7 @@ def test_work_before_admission_is_bounded(
     assert highest_s / hash_s() < ADMISSION_HASHES_MAX, case
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("nesting", NESTINGS)
 def test_work_in_the_share_of_logins_is_bounded(
     tenant: Tenant, generator: random.Random, nesting: str

@@ -101,6 +101,7 @@ def test_number_of_databases_counts_the_writes_of_the_same_query(one: Host) -> N
     assert [200] == send(one, replace, admin)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("work", ["null", LONG])
 def test_concurrent_creations_do_not_exceed_the_number_of_databases(one: Host, work: str) -> None:
     admin = create_tenant(one, "t", "{databases: 3}")
@@ -233,6 +234,7 @@ def test_retry_without_writes_is_logged_only_for_a_writer(
     assert before + entries == one.member.core.last.index
 
 
+@pytest.mark.slow
 def test_tenant_cannot_take_all_requests_in_flight(one: Host) -> None:
     hostile, other = create_tenant(one, "t"), create_tenant(one, "other")
     large = query("1" + " " * 2**20, caller=hostile)

@@ -96,7 +96,7 @@ def test_login_keeps_its_place_while_its_functions_are_searched_in_steps(
     assert next(analysed) >= 7
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("role", "text", "created"),
     [

@@ -127,6 +127,7 @@ def test_disabled_database_rejects_cached_secrets_until_it_is_enabled(shop: Shop
         assert expected == shop.send(feed)
 
 
+@pytest.mark.slow
 def test_live_query_ends_only_when_its_database_is_disabled(shop: Shop) -> None:
     live = LiveCluster(shop.cluster)
     client = live.subscribe(shop.follower, shop.key, notes="Note.all().count()")

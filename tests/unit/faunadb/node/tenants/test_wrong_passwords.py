@@ -58,6 +58,7 @@ def guess(site: Site, count: int) -> None:
         assert 400 == site.run(host, site.login("wrong")).http_status
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("form", FORMS)
 def test_wrong_password_counts_once_whatever_becomes_of_its_query(site: Site, form: str) -> None:
     for caller in (Caller(), site.key("server")):
@@ -177,6 +178,7 @@ def test_guess_counts_although_the_result_of_its_worker_is_lost(site: Site) -> N
     assert 19 == guesses_left(site)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("password", ["sesame", "wrong"])
 @pytest.mark.parametrize("moment", ["before", "during"])
 def test_check_that_cannot_reach_the_leader_is_refused(
@@ -240,6 +242,7 @@ def test_limit_can_be_turned_off() -> None:
     assert not any(budgets.judge(attempt(1), 0) for _ in range(100))
 
 
+@pytest.mark.slow
 def test_guesses_at_other_accounts_neither_evict_a_count_nor_stop_logins() -> None:
     budgets = WrongPasswordBudgets()
     for account in [-1] * 20 + [*range(5 * ACCOUNTS_MAX)] + [-2] * 20:

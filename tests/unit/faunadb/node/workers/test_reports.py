@@ -37,7 +37,7 @@ def run(workers: int, owners: tuple[TenantPath, ...], sender: TenantPath) -> tup
     return longest_s, finished
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("sender", TENANTS, ids=str)
 @pytest.mark.parametrize(("workers", "copies"), [(2, 1), (2, 2), (4, 2)])
 def test_short_job_runs_and_reports_finish_whoever_sent_them(

@@ -78,6 +78,7 @@ def count_batches(
     return int(scrub.batches)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("queue", "load", "share"),
     [
@@ -95,6 +96,7 @@ def test_share_of_the_time_depends_on_the_queue_and_the_load(
     assert share == pytest.approx(batches * 0.1 / 500, rel=0.1)
 
 
+@pytest.mark.slow
 def test_large_state_is_scrubbed_within_a_day() -> None:
     """The written ranges take every second batch."""
     batches = count_batches(ImaginaryScrub(Queue.DUE, Queue.WRITTEN), 11 * 3600, 1.0, BUSY)

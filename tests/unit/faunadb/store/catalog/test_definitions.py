@@ -237,6 +237,7 @@ def test_built_index_has_the_entries_of_one_that_writes_maintained(index: Fields
     assert found[0] == found[1]
 
 
+@pytest.mark.slow
 def test_index_build_step_writes_bounded_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The leader keeps a step in memory until its last part is proposed."""
     monkeypatch.setattr(index_backfill, "STEP_BYTES_MAX", step_bytes := 100_000)

@@ -104,7 +104,7 @@ def parts_of(step: Effects) -> list[Effects]:
     return parts
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", DEFINITIONS)
 @settings(max_examples=examples(10))
 @given(

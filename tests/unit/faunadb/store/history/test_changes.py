@@ -133,6 +133,7 @@ def test_document_key_range_excludes_neighbours() -> None:
     assert [key(9, 7)] == sorted_within(document_key_range(0, 1024, 7), written)
 
 
+@pytest.mark.slow
 def test_change_cache_is_bounded() -> None:
     cache = ChangeCache()
     cache.changes(KEY_RANGE, BEGINNING, 0, 0, lambda _: None)

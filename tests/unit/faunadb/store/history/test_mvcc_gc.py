@@ -3,6 +3,7 @@
 from random import Random
 from unittest import mock
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -265,6 +266,7 @@ def test_query_started_before_drop_can_read_collection_and_index() -> None:
     assert 0 == sum(key.startswith(keys.INDEXES) for key in harness.kv.pairs)
 
 
+@pytest.mark.slow
 def test_many_versions_of_one_document_are_removed_in_slices() -> None:
     harness = StoreHarness()
     coll = harness.define(1024, {"name": "Thing"})
@@ -282,6 +284,7 @@ def test_many_versions_of_one_document_are_removed_in_slices() -> None:
     assert 2 == versions(harness, 1024)
 
 
+@pytest.mark.slow
 def test_slices_of_large_documents_are_bounded_by_bytes() -> None:
     """Reading 1,000 large documents at once takes seconds and would cost the leadership."""
     harness, slice_sizes = StoreHarness(), []
@@ -317,6 +320,7 @@ def test_commands_for_long_keys_are_bounded_by_bytes() -> None:
     assert not any(key.startswith(keys.INDEXES) for key in harness.kv.pairs)
 
 
+@pytest.mark.slow
 def test_long_history_is_removed_from_its_oldest_end() -> None:
     """A slice that ends among the hidden versions must not make them visible again."""
     harness = StoreHarness()

@@ -140,6 +140,7 @@ def test_exit_code_is_ignored_once_pod_has_been_ready_again(
     assert exit_code == pod.exit_code
 
 
+@pytest.mark.slow
 def test_nodes_and_volumes_are_unknown_without_permission() -> None:
     """A namespaced installation cannot read them, and must not conclude that they are gone."""
 
@@ -189,6 +190,7 @@ def test_leader_is_queried_again_after_slow_member() -> None:
     assert found.leader is not None
 
 
+@pytest.mark.slow
 def test_only_a_terminating_pod_gets_the_short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     env, timeouts = converged(), {}
     env.objects["Pod", f"{NAME}-2"]["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z"

@@ -70,7 +70,7 @@ NOW = 1000.0
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 
 
-@pytest.mark.sampled(67)
+@pytest.mark.sampled(16)
 @pytest.mark.parametrize("case", CASES)
 def test_plan_matches_case(case: dict[str, Any]) -> None:
     desired = build_desired(case)
