@@ -192,7 +192,6 @@ def recorded_names() -> set[str]:
     return names
 
 
-@pytest.mark.slow
 def test_no_stable_name_is_removed() -> None:
     """Restore the name, or delete its line and give the upgrade step in the changelog."""
     assert [] == sorted(recorded_names() - current_names())

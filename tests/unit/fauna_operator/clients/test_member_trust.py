@@ -184,7 +184,7 @@ def test_applications_get_exactly_the_configured_ca(has_ca: bool, tmp_path: Path
     assert (ROOT.pem.decode() if has_ca else "") == trust.client_ca_pem
 
 
-@pytest.mark.slow
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("host", [HOST, "stranger.example", MEMBER_SERVER_NAME])
 @pytest.mark.parametrize("issuer", [INTERMEDIATE, ROOT], ids=["intermediate", "root"])
 def test_other_certificate_of_the_issuer_is_refused(
@@ -196,7 +196,7 @@ def test_other_certificate_of_the_issuer_is_refused(
     assert (False, False) == site.accepts(site.plain_server(issue(host, issuer).files()))
 
 
-@pytest.mark.slow
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("role", [*CLIENT_ROLES, ""])
 def test_client_certificate_of_the_cluster_cannot_pose_as_a_member(
     role: str, tmp_path: Path

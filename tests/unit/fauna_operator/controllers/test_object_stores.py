@@ -298,7 +298,6 @@ def test_cluster_bootstraps_from_a_backup_once_that_has_completed() -> None:
     assert ["--store=file:///backups"] == store_arguments(env, f"{NAME}-init-restore")
 
 
-@pytest.mark.slow
 def test_store_that_appears_later_starts_no_restore_without_a_new_consent() -> None:
     env = new_environment(replicas=1)
     env.confirms_restores = False

@@ -92,7 +92,6 @@ def with_digest(segment: Segment, block: bytes, first: int = 3, last: int = 5) -
     return segment._replace(first=first, last=last, sha256=hashlib.sha256(block).hexdigest())
 
 
-@pytest.mark.slow
 def test_corrupt_segment_is_rejected() -> None:
     """Covers a flipped bit, a wrong range, invalid records, and an excessive or missing size."""
     segment, block = encode_segment(FOLDER, entries(3, 5))

@@ -132,7 +132,7 @@ def test_wrong_page_number_never_misleads_a_lookup(state: State, name: str) -> N
         assert {key: expected[key] for key in found} == found, damage
 
 
-@pytest.mark.slow
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("value", [b"new", None], ids=["put", "delete"])
 def test_damaged_key_never_misplaces_a_write(state: State, value: bytes | None) -> None:
     """The writes that succeed are read back, and must leave the intact keys in order."""

@@ -63,7 +63,6 @@ def test_scan_returns_the_pairs_of_its_transaction_from_any_key(engine: LmdbEngi
     assert engine._env.stat()["depth"] >= 3
 
 
-@pytest.mark.slow
 def test_damaged_page_yields_no_wrong_pair(engine: LmdbEngine, tmp_path: Path) -> None:
     rng = Random(1)
     change(engine, rng, 30)
@@ -159,7 +158,6 @@ def test_block_of_a_scan_ends_with_its_first_large_value(engine: LmdbEngine) -> 
         assert [1] * 50 == list(map(len, reader.scan_file(b"")))
 
 
-@pytest.mark.slow
 def test_scan_detects_a_flipped_bit_in_any_pair_of_a_block(
     engine: LmdbEngine, tmp_path: Path
 ) -> None:

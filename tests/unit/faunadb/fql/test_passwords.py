@@ -67,7 +67,6 @@ def test_login_upgrades_an_older_hash(store: EngineStore, old: object) -> None:
     assert password_matches("sesame", stored_hash(store))
 
 
-@pytest.mark.slow
 def test_previous_password_neither_logs_in_nor_returns(store: EngineStore) -> None:
     create_with_hash(store, BCRYPT)
     then = f'Time.epoch({store.now_us}, "microseconds")'

@@ -25,7 +25,6 @@ def one() -> Host:
     return Cluster(1).elect()
 
 
-@pytest.mark.slow
 def test_write_reported_as_not_done_is_not_applied_by_retry() -> None:
     """The first attempt's response must not be returned if a retry can get a different result."""
     cluster = Cluster(3)

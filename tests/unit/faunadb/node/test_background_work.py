@@ -211,7 +211,6 @@ WRITES = (
 )
 
 
-@pytest.mark.slow
 def test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries() -> None:
     """Every pair of writes changes a document between the evaluation of a step and its commit."""
     leader = start()

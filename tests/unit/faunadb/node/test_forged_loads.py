@@ -123,7 +123,6 @@ def changed(prefix: bytes, **fields: Any) -> dict[bytes, bytes]:
     return state | {key: mvcc.encode_version(mvcc.decode_fields(state[key], None) | fields, None)}
 
 
-@pytest.mark.slow
 def test_valid_backup_serves_all_queries_of_the_tenant() -> None:
     shared = SharedCluster()
     shared.load(source_state())

@@ -146,7 +146,6 @@ def test_token_has_current_roles_of_its_document(three: Cluster) -> None:
     assert (401, "unauthorized") == execute(host, as_key(secret, "1"))
 
 
-@pytest.mark.slow
 def test_key_expires_by_cluster_time(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "server", ttl: Time.now().add(1, "minute")}).secret')

@@ -170,7 +170,6 @@ def test_target_holds_under_a_steady_load_and_two_backups_are_kept() -> None:
     assert not cluster.env.status("first").get("expired")
 
 
-@pytest.mark.slow
 def test_backup_that_the_check_has_not_found_is_kept() -> None:
     cluster = Timed("5m")
     while len(cluster.automatic) < 4:

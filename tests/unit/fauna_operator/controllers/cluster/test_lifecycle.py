@@ -140,7 +140,6 @@ def test_hibernation_at_any_step_of_a_replacement_reports_no_loss_and_resumes() 
         assert ([2], READY) == (members(env), conditions(env)["Ready"])
 
 
-@pytest.mark.slow
 def test_hibernation_waits_until_a_member_with_a_terminating_pvc_is_replaced() -> None:
     """Stopping the only member would delete the only copy of the data."""
     env = ready_cluster(1, hibernated=True)

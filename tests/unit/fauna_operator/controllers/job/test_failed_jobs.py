@@ -164,7 +164,6 @@ def test_only_a_transient_failure_of_a_declared_source_is_retried(
     assert (reason, jobs) == (env.settle(), env.log.count(INIT_JOB))
 
 
-@pytest.mark.slow
 def test_corrected_spec_never_repeats_a_restore_in_place() -> None:
     """The spec changes before the operator has seen the failure."""
     env = restores()

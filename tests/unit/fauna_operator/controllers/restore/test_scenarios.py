@@ -574,7 +574,6 @@ def test_new_cluster_ignores_pods_and_certificates_of_deleted_one() -> None:
     assert ("True", "Current") == conditions(env)["CredentialsReady"]
 
 
-@pytest.mark.slow
 def test_reapplied_restore_does_not_run_again() -> None:
     """A GitOps tool may recreate a deleted FaunaRestore, which must not discard newer data."""
     env = ready_cluster()
@@ -606,7 +605,6 @@ def test_unrelated_job_with_same_name_fails_restore_and_is_kept() -> None:
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-@pytest.mark.slow
 def test_restore_stops_no_member_until_dead_node_is_out_of_service() -> None:
     """The other two members keep serving in the meantime."""
     env = ready_cluster()
@@ -622,7 +620,6 @@ def test_restore_stops_no_member_until_dead_node_is_out_of_service() -> None:
     assert "out-of-service" in restore_status(env, "back")["message"]
 
 
-@pytest.mark.slow
 def test_restore_keeps_pods_whose_pvcs_are_being_deleted() -> None:
     """The data of a deleted PVC exists only as long as its pod does."""
     env = ready_cluster()

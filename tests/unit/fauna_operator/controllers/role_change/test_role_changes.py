@@ -402,7 +402,6 @@ def test_request_that_has_taken_effect_is_no_rival_of_the_next(starts: Starts) -
     assert ("Applied", "AwaitingConsent") == (outcome(env, "r"), outcome(env, "next"))
 
 
-@pytest.mark.slow
 def test_only_one_of_two_confirmed_requests_runs(starts: Starts) -> None:
     env = copy.deepcopy(starts["Failover"])
     for name, operation in (("a", "Failover"), ("b", "Reseed")):

@@ -498,7 +498,7 @@ def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     assert backup_names(1, 2) == sorted(scenario.backups())
 
 
-@pytest.mark.slow
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("protection", ["other cluster ID", "keep"])
 def test_retention_never_deletes_protected_data(protection: str) -> None:
     env = with_schedule(new_environment(), immediate=True, retention={"keepLast": 3})

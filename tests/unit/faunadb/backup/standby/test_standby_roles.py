@@ -93,7 +93,6 @@ def test_write_that_committed_before_a_demotion_is_acknowledged_to_its_retry(eas
     assert value(first) == value(served(east.leader, retried))
 
 
-@pytest.mark.slow
 def test_demotion_survives_leader_changes_and_is_undone_only_with_consent(east: Site) -> None:
     token = east.demote()
     east.change_leader()

@@ -100,7 +100,6 @@ def test_role_that_reaches_existing_data_indirectly_needs_a_request(
     assert "role member" in importer.run(folder, status=1).stderr
 
 
-@pytest.mark.slow
 def test_deleted_password_or_user_returns_only_on_request(importer, folder):
     store = importer.store
     push(store, COLLECTIONS)

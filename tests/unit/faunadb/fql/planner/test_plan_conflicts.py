@@ -49,7 +49,6 @@ WRITES = [
 ]
 
 
-@pytest.mark.slow
 def test_write_that_changes_the_result_conflicts() -> None:
     store = EngineStore()
     store.schema(SchemaRequest("update", (("main.fsl", SCHEMA),)))

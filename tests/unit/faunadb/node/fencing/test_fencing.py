@@ -178,7 +178,6 @@ def test_election_does_not_cost_the_lease() -> None:
     assert 200 == write(east)
 
 
-@pytest.mark.slow
 def test_leader_without_access_hands_over_before_its_lease_ends() -> None:
     world, east = enrolled(LEASE_S, size=3)
     old, stops = east.leader, list[float]()

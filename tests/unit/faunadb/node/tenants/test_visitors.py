@@ -130,7 +130,6 @@ def test_ordinary_query_is_examined_only_once(host: Host, text: str) -> None:
     assert 0 == parse.call_count
 
 
-@pytest.mark.slow
 def test_generated_logins_run_no_code_of_their_caller(host: Host) -> None:
     """Code is placed between every kind of quote, comment and bracket, and aborts if it runs."""
     pieces = [
