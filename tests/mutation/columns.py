@@ -4,6 +4,7 @@ from mutation.model import Mutation
 
 READS = "tests/unit/faunadb/node/state/test_column_reads.py"
 CACHE = "tests/unit/faunadb/store/columns/test_cache.py"
+REPORTS = "tests/unit/faunadb/fql/test_column_cache.py"
 SIZES = "tests/unit/faunadb/store/columns/test_array_sizes.py"
 PAUSED = f"{READS}::test_paused_reports_see_their_own_times_whatever_happens_to_their_table[0]"
 
@@ -42,6 +43,13 @@ MUTATIONS = (
         old="_replace(ts=floor, stale=stale)",
         new="_replace(ts=floor)",
         test=f"{CACHE}::test_writes_without_reports_cost_only_their_own_documents",
+    ),
+    Mutation(
+        name="column cache skips index entries without recording them",
+        file="store/rows.py",
+        old="        span.buffer.record_range_read(span.start, start)\n",
+        new="",
+        test=f"{REPORTS}::test_report_that_skips_entries_depends_on_them_and_on_its_own_documents",
     ),
     Mutation(
         name="column cache survives a migration",

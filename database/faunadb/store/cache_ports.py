@@ -17,10 +17,11 @@ def weight_of(count: int, size_bytes: int) -> int:
 
 
 class Run(NamedTuple):
-    """The documents in the `rows` of a `CachedBlock`, and their stored size."""
+    """The documents in the `rows` of a `CachedBlock`, with their `ids` and their stored size."""
 
     block: Any
-    rows: Any  # a NumPy array
+    rows: Any  # a NumPy array, as is `ids`
+    ids: Any
     size_bytes: int
 
 
@@ -62,6 +63,12 @@ class CachedCollection(Protocol):
 
         The caller records the read.
         """
+        ...
+
+    def matching_run(
+        self, first: int, count: int, names: Iterable[str], terms: dict[str, Value]
+    ) -> Run | None:
+        """Like `first_run`, for up to `count` documents with the fields `terms`, from `first`."""
         ...
 
 

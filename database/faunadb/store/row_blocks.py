@@ -206,12 +206,28 @@ class DocumentLookup:
         self._cached = self._cached or self._open_cached()
         ids = block.ids(range(block.read_count, end))
         if (run := self._cached.first_run(ids, names)) is not None:
-            self._found_count += (count := len(run.rows))
-            self._run_surplus += weight_of(count, run.size_bytes) - RUN_WEIGHT_MIN
-            block.read(block.read_count + count)
-            if type(block) is not DocumentBlock:
-                self.count_read(ids[:count], run.size_bytes)
+            block.read(block.read_count + len(run.rows))
+            self._count_run(run, is_read=type(block) is DocumentBlock)
         return run
+
+    def read_matching(
+        self, first: int, count: int, names: Iterable[str], terms: dict[str, Value]
+    ) -> Run | None:
+        """Do what `read_run` does, for `CachedCollection.matching_run`."""
+        if self._open_cached is None or self._run_surplus < 0:
+            return None
+        self._cached = self._cached or self._open_cached()
+        if (run := self._cached.matching_run(first, count, names, terms)) is not None:
+            self._count_run(run, is_read=False)
+        return run
+
+    def _count_run(self, run: Run, *, is_read: bool) -> None:
+        self._found_count += len(run.rows)
+        self._run_surplus += weight_of(len(run.rows), run.size_bytes) - RUN_WEIGHT_MIN
+        if not is_read:
+            self._counter.bytes_read += run.size_bytes
+            if self._is_recorded:
+                self._buffer.record_many_reads(map(self._head.__add__, map(_pack_id, run.ids)))
 
     def count_read(self, ids: Sequence[int], size_bytes: int) -> None:
         """Record the read of documents that the cache has supplied."""
@@ -400,6 +416,10 @@ class EntryBlock:
 
     def versions(self, places: Sequence[int]) -> Iterable[Document | None]:
         return self._documents.versions(places) if self._documents else repeat(None, len(places))
+
+    def key_after(self, doc_id: int) -> bytes:
+        """Return the key after the entry of a document, if all entries differ only in their IDs."""
+        return keys.after(prefix_of(self._block.keys[0])[: -keys.ID_BYTES] + _pack_id(doc_id))
 
     def values(self, places: Sequence[int]) -> list[list[Value]]:
         self._values = self._values or covered_values(self._block, self._meter)

@@ -127,6 +127,19 @@ class IndexRows:
         self._pairs = pairs
         self._span = span
 
+    @property
+    def can_skip(self) -> bool:
+        span = self._span
+        return span is not None and span.past is None and not span.reverse
+
+    def skipped(self, block: EntryBlock, doc_id: int) -> IndexRows:
+        """Count the entries up to that of `doc_id` as read, and return the others."""
+        span = self._span
+        assert span is not None
+        start = block.key_after(doc_id)
+        span.buffer.record_range_read(span.start, start)
+        return IndexRows(span.pairs(start, span.end), msgspec.structs.replace(span, start=start))
+
     def blocks(self, wanted: Wanted) -> Iterator[EntryBlock]:
         pairs = self._pairs
         if (span := self._span) is not None:

@@ -304,10 +304,16 @@ class IndexScan(Scan):
             return [self._terms[slot - count]] * len(places)
         return [terms[place][slot - count] for place in places]
 
-    @property
-    def has_repeats(self) -> bool:
-        """Whether a lookup can have several entries for one document."""
-        return any(value.path.mva for value in self._index.values)
+    def selecting_fields(self, rt: Runtime) -> dict[str, Value]:
+        """Return fields that exactly its documents have, if it is in ID order, or else {}."""
+        fields = {}
+        for path, term in zip(self._index.terms, self._terms, strict=False):
+            name = str(path.parts[0])
+            if path != Path((name,)) or type(term) not in (str, int, bool, Ref):
+                return {}
+            if is_stored_field(rt, self.coll, name):
+                fields[name] = term
+        return fields if len(fields) == len(self._index.terms) and not self._index.values else {}
 
     def restrict_terms(self, lookups: Sequence[Sequence[Value]]) -> None:
         """Serve a field from the terms only if its type is the same in all of these lookups."""

@@ -38,7 +38,6 @@ from faunadb.fql.executor.batches.operators import (
     CachedScan,
     Chain,
     Drop,
-    LookupScan,
     Map,
     Numbered,
     Observed,
@@ -46,6 +45,7 @@ from faunadb.fql.executor.batches.operators import (
     batches_of,
     evaluated,
     first_from,
+    index_scan,
     narrowed,
     open_set,
 )
@@ -278,7 +278,8 @@ class IndexSet(SetValue):
             return self.with_hints(rt, open_set(rt, planned, after, demand))
         else:
             scan = uncovered_scan(rt, reader, self.coll, at)  # A predicate judges the document.
-        found = LookupScan(rt, scan, rows.blocks, self.at, demand)
+        is_bounded = self.upper is not None
+        found = index_scan(rt, scan, definition, rows, self.at, demand, is_bounded=is_bounded)
         report = "index", self, definition
         return self.with_hints(rt, authorized(rt, found, scan, report, is_readable=is_readable))
 

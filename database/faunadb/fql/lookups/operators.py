@@ -21,6 +21,7 @@ from faunadb.fql.executor.batches.operators import (
     LookupScan,
     Rows,
     Unusual,
+    index_scan,
     open_set,
     reported,
 )
@@ -207,7 +208,8 @@ class PlanOperators:
         terms = lookup.terms
         scan = IndexScan(rt, fields.reader, fields.coll.id, fields.at, plan.index, terms)
         at = self._source.base.at
-        found = LookupScan(rt, scan, rows.blocks, at, self._demand)
+        is_bounded = lookup.upper is not None
+        found = index_scan(rt, scan, plan.index, rows, at, self._demand, is_bounded=is_bounded)
         return reported(rt, found, *self._reading.operation(plan.index))
 
     def _accepted(

@@ -106,6 +106,10 @@ class EntryBlock(RowBlock, Protocol):
         ...
 
 
+# A `CachedBlock`, NumPy arrays with the rows and the IDs of some documents, and their size.
+Run = tuple[Any, Any, Any, int]
+
+
 class DocumentLookup(Protocol):
     """The documents of one user collection at one time."""
 
@@ -117,11 +121,17 @@ class DocumentLookup(Protocol):
         """Yield the documents with `ids`, which come from an index at the same time."""
         ...
 
-    def read_run(self, block: Any, end: int, names: Iterable[str]) -> tuple[Any, Any, int] | None:
+    def read_run(self, block: Any, end: int, names: Iterable[str]) -> Run | None:
         """Read the next documents of a block before `end` from one segment of the column cache.
 
-        Return its `CachedBlock`, their rows and their size, or None if it lacks the fields `names`.
+        Return None if it lacks the fields `names`.
         """
+        ...
+
+    def read_matching(
+        self, first: int, count: int, names: Iterable[str], terms: dict[str, Value]
+    ) -> Run | None:
+        """Like `read_run`, for up to `count` documents with the fields `terms`, from `first` on."""
         ...
 
 
@@ -180,6 +190,18 @@ class IndexRows(Protocol):
 
     def blocks(self, wanted: Callable[[], int], /) -> Iterator[EntryBlock]:
         """Consume the scan as `DocumentRows.blocks` does."""
+        ...
+
+    @property
+    def can_skip(self) -> bool:
+        """Whether it reads stored entries of the query's snapshot, in ascending order."""
+        ...
+
+    def skipped(self, block: Any, doc_id: int) -> IndexRows:
+        """Count the entries up to that of `doc_id` as read, and return the others.
+
+        The index has no values, and `block` is one of this scan.
+        """
         ...
 
 

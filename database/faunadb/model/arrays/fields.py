@@ -19,6 +19,7 @@ from faunadb.model.arrays.scalars import (
 from faunadb.model.arrays.vectors import Reserve, matrix_of
 from faunadb.model.field_types import CheckTime
 from faunadb.model.value_codec import NULL, decode_value, encode_value
+from faunadb.model.values import Value
 
 VALUE_BYTES_MAX = 256  # Values that are larger on average are read from the store when needed.
 _SPARE_VALUES = 64
@@ -103,6 +104,20 @@ def _pooled(values: Packed, places: Array, check_time: CheckTime) -> Pooled:
         codes[start : start + 2048] = list(map(known.__getitem__, encoded))
     pool = packed(list(known))
     return Pooled(narrowed(codes), pool, 2 * len(pool.buffer) + _SPARE_VALUES * VALUE_BYTES_MAX)
+
+
+def identical_rows(array: FieldArray, value: Value) -> Mask | None:
+    """Return which rows have `value` with the same type, or None if that cannot be told quickly.
+
+    The value is an integer, a Boolean, a string or a reference.
+    """
+    match array:
+        case Scalars(kind=kind) if kind is type(value) and (wanted := scalars_of([value])):
+            is_equal: Mask = (array.data == wanted.data.item()) & (array.coll == wanted.coll)
+            return is_equal if array.nulls is None else is_equal & ~array.nulls
+        case Pooled() if (places := array.pool.places_of(encode_value(value))) is not None:
+            return np.isin(array.codes, places)
+    return None
 
 
 def has_values(array: FieldArray, rows: Array, encoded: bytes) -> bool:

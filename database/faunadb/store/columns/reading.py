@@ -11,7 +11,7 @@ from typing import cast
 
 import numpy as np
 
-from faunadb.model.arrays.fields import FieldArray, Omitted, Pooled
+from faunadb.model.arrays.fields import FieldArray, Omitted, Pooled, identical_rows
 from faunadb.model.arrays.packed import CHUNK_BYTES
 from faunadb.model.arrays.scalars import Array, Scalars
 from faunadb.model.schema import CollectionDefinition, Document
@@ -130,12 +130,12 @@ class Collection:
         segment = slot.segment
         if self._past is None:
             self._buffer.record_range_read(self._key(first), self._key(last + 1))
-            self._record_expiry(slot)
+            self._record_expiry(segment.valid_before)
         start, end = segment.ids.searchsorted(first), segment.ids.searchsorted(last, "right")
         return CachedBlock(self, slot, int(start), int(end))
 
-    def _record_expiry(self, slot: Slot) -> None:
-        if (until := slot.segment.valid_before) != NEVER:
+    def _record_expiry(self, until: int) -> None:
+        if until != NEVER:
             self._buffer.valid_before = min(until, self._buffer.valid_before or until)
 
     def _id_from(self, key: bytes) -> int:
@@ -189,10 +189,31 @@ class Collection:
             return None
         wanted = np.array(ids)
         (others,) = ((wanted < slot.low) | (wanted > slot.high)).nonzero()
-        rows = _rows_of(slot, wanted[: others[0] if len(others) else None])
+        return self._run(slot, _rows_of(slot, wanted[: others[0] if len(others) else None]))
+
+    def matching_run(
+        self, first: int, count: int, names: Iterable[str], terms: dict[str, Value]
+    ) -> Run | None:
+        """See `CachedCollection.matching_run`."""
+        if (slot := self._slot_with(first, [*names, *terms])) is None:
+            return None
+        segment = slot.segment
+        is_match = segment.ids >= first
+        for name, term in terms.items():
+            if (is_equal := identical_rows(segment.fields[name], term)) is None:
+                return None
+            is_match &= is_equal
+        rows = is_match.nonzero()[0][:count]
+        assert segment.ids[rows[:1]].tolist() == [first], "each live entry has a document"
+        if segment.expiries is not None and self._past is None:
+            self._record_expiry(int(segment.expiries[rows].min()))
+        return self._run(slot, rows)
+
+    def _run(self, slot: Slot, rows: Array) -> Run:
+        segment = slot.segment
         self.count_served(len(rows))
-        block = CachedBlock(self, slot, 0, len(slot.segment.ids))
-        return Run(block, rows, int(slot.segment.sizes[rows].sum()))
+        block = CachedBlock(self, slot, 0, len(segment.ids))
+        return Run(block, rows, segment.ids[rows], int(segment.sizes[rows].sum()))
 
     def _slot_with(self, doc_id: int, names: Iterable[str]) -> Slot | None:
         """Return the slot of a document with all used fields, unless it has yet to be earned."""

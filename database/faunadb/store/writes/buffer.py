@@ -125,6 +125,7 @@ class Buffer:
         self.own: dict[bytes, Entry] = {}  # Buffered writes by prefix, in write order.
         self._points, self._spans, self.valid_before = read_state or (set(), [], None)
         self._points.add(keys.schema_prefix(scope))
+        self._later_points: list[Iterable[bytes]] = []  # Most queries never need their read set.
         # The sorted keys of `own`, built by the first scan that needs them.
         self._order: SortedList[bytes] | None = None
         # The beginnings of all keys that `own` has had, built by the first `lacks_terms`.
@@ -155,7 +156,7 @@ class Buffer:
         """Return a buffer for another database that records its reads in this read set."""
         read_state = self._points, self._spans, self.valid_before
         buffer = Buffer(self.reader, scope, self.ts, read_state, self._known_dead)
-        buffer.found_dead = self.found_dead
+        buffer.found_dead, buffer._later_points = self.found_dead, self._later_points
         return buffer
 
     def current(self, prefix: bytes) -> Version | None:
@@ -332,6 +333,10 @@ class Buffer:
         """Add `prefixes` to the read set, for lookups that bypass this buffer."""
         self._points.update(prefixes)
 
+    def record_many_reads(self, prefixes: Iterable[bytes]) -> None:
+        """Do what `record_point_reads` does, but consume `prefixes` only for `reads`."""
+        self._later_points.append(prefixes)
+
     def record_expiry(self, raws: Iterable[bytes]) -> None:
         """Lower `valid_before` to the TTLs of live versions that were read without this buffer."""
         for raw in raws:
@@ -415,6 +420,8 @@ class Buffer:
 
     def reads(self) -> ReadSet:
         """Return the read set so far, including the consumed part of unfinished scans."""
+        while self._later_points:
+            self._points.update(self._later_points.pop())
         if not self._spans:
             return ReadSet(frozenset(self._points))
         ranges = [(low, high) for low, high in map(_Span.consumed, self._spans) if low < high]

@@ -75,7 +75,8 @@ GRAMMAR = {
     ],
     "set": ["T.all()", "T.where(d => <bool>)", "T.where(d => <bool>)",
             "T.all({from: 9, to: 47})", "T.byB(true)", "T.where(.b == true)", "T.byK(1)",
-            "T.where(d => d.k == 1 && <bool>)", "T.byK(1).reverse()", "T.byTag(1)"],
+            "T.where(d => d.k == 1 && <bool>)", "T.byK(1).reverse()", "T.byTag(1)",
+            'T.byS("a", 1)', "T.byR(U(2))", "T.where(.r == U(1))", "T.byM(1)"],
     "aggregate": [
         "Set.sum(d => <number>)", "Set.average(d => <number>)", "Set.min(d => <value>)",
         "Set.max(d => <value>)", "Set.count(d => <value>)", "Set.countDistinct(d => <value>)",
@@ -97,6 +98,8 @@ GRAMMAR = {
 SCHEMA = """
 Collection.create({name: "U"})
 Collection.create({name: "T", history_days: 1, indexes: {byB: {terms: [{field: "b"}]},
+    byS: {terms: [{field: "s"}, {field: "k"}]}, byR: {terms: [{field: "r"}]},
+    byM: {terms: [{field: "m"}]},
     byK: {terms: [{field: "k"}], values: [{field: "i", order: "desc"}]},
     byTag: {terms: [{field: "k"}], values: [{field: "tags", mva: true}]}},
   computed_fields: {total: {body: "d => d.i * 2"}}})
@@ -217,7 +220,7 @@ def test_comparison_finds_a_wrong_kernel(monkeypatch):
     monkeypatch.setitem(kernels.COMPARISONS, ">", kernels.COMPARISONS[">="])
 
     with pytest.raises(AssertionError):
-        compare_reports(0, "warm", 100)
+        compare_reports(1, "warm", 100)
 
 
 # ---------------------------------------------------------------- work
@@ -289,6 +292,7 @@ def test_report_on_a_part_of_an_index_takes_its_fields_from_the_cache(sales):
 def test_report_through_an_index_uses_the_kernels(sales, source, who):
     sales.data("""Role.create({name: "shop",
         privileges: [{resource: "T", actions: {read: "d => d.shop == 1"}}]}).name""")
+    sales.data("T.where(.shop > 0).count()")
     text = f"{source}.groupBy(.city, {{sum: Set.sum(d => d.units * d.price)}}).toArray()"
     served = sales.world.columns.served_total
 
@@ -297,6 +301,35 @@ def test_report_through_an_index_uses_the_kernels(sales, source, who):
     # An ordinary batch would count each document once for each of its three fields.
     assert 1500 - FIRST_BLOCK_ROWS == sales.world.columns.served_total - served
     assert_same_as_plain(sales, text, who)
+
+
+@pytest.mark.parametrize("text", ["T.byShop(1).sum(.units)", "T.where(.shop == 1).sum(.units)"])
+def test_report_that_skips_entries_depends_on_them_and_on_its_own_documents(sales, text):
+    sales.data(
+        '[2001, 2002].forEach(n => T(n)!.update({ttl: Time.now().add(3000 - n, "seconds")}))'
+    )
+    sales.data("T.where(.shop + .units > 0).count()")
+    found = sales.query(text, hints=False)
+    _, effects = evaluate(sales, text)
+    EngineStore.cache_mode = ""
+    plain = sales.query(text, hints=False)
+    _, expected = evaluate(sales, text)
+
+    assert plain["data"] == found["data"]
+    assert found["stats"]["storage_bytes_read"] < plain["stats"]["storage_bytes_read"]
+    assert expected.valid_before == effects.valid_before is not None
+    assert expected.reads.points == effects.reads.points
+    assert merged(expected.reads.ranges) == merged(effects.reads.ranges)
+
+
+def merged(ranges):
+    found = []
+    for start, end in sorted(ranges):
+        if found and start <= found[-1][1]:
+            found[-1][1] = max(end, found[-1][1])
+        else:
+            found.append([start, end])
+    return found
 
 
 def test_small_read_leaves_the_cache_alone(sales):

@@ -21,7 +21,7 @@ from faunadb.fql.runtime.columns import Column, Repeated, varying
 from faunadb.fql.runtime.reading import Batch, Call, Demand, Evaluated, Operator, Wanted, WideBatch
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import SetValue
-from faunadb.fql.runtime.view import CachedBlock, DocumentRows, RowBlock
+from faunadb.fql.runtime.view import CachedBlock, DocumentRows, IndexRows, RowBlock, Run
 from faunadb.model.schema import IndexDefinition
 lazy from faunadb.fql.executor.arrays.batch import gathered, scanned
 
@@ -196,15 +196,24 @@ class CachedScan(BlockScan):
 class LookupScan(BlockScan):
     """A scan of documents that an index finds. It is read wide where the column cache has them.
 
-    Its first batch is ordinary, and shows whether the query needs the documents at all.
+    Its first batch is ordinary, and shows whether the query needs the documents at all. `entries`
+    is the source of `blocks`, if that has no upper bound. Where a segment has the fields of the
+    terms, they then select its documents, and their entries are skipped.
     """
 
-    __slots__ = ("_wide_scan", "may_be_wide")
+    __slots__ = ("_entries", "_wide_scan", "may_be_wide")
 
     def __init__(
-        self, rt: Runtime, scan: Scan, blocks: Blocks, at: int | None, demand: Demand
+        self,
+        rt: Runtime,
+        scan: Scan,
+        blocks: Blocks,
+        at: int | None,
+        demand: Demand,
+        entries: IndexRows | None = None,
     ) -> None:
         super().__init__(rt, scan, blocks, at, demand)
+        self._entries = entries
         self._wide_scan: Scan | None = None  # It takes no field from an entry.
         self.may_be_wide = rt.view.has_cache
 
@@ -215,21 +224,62 @@ class LookupScan(BlockScan):
         if (block := self._unread(wanted)) is None:
             return None
         if self._wide_scan is None:
-            if not scan.is_current(rt) or (isinstance(scan, IndexScan) and scan.has_repeats):
+            if not scan.is_current(rt):
                 return None
             rows = rt.view.rows(scan.coll, at=scan.at)
             self._wide_scan = CollectionScan(rt, scan.reader, scan.coll, scan.at, rows)
         start = block.read_count
-        end = min(len(block), start + wanted)
-        if (run := scan.documents(rt).read_run(block, end, scan.column_names)) is None:
-            return None
-        cached, index, size_bytes = run
+        position: Callable[[int], Any] = int
+        if run := self._matching(rt, block, wanted):
+            position = _position_without_values
+        else:
+            end = min(len(block), start + wanted)
+            if (run := scan.documents(rt).read_run(block, end, scan.column_names)) is None:
+                return None
+            rt.charge((block.read_count - start) * COUNTED_ENTRY_STEPS)
+            if type(scan) is IndexScan:
+                places = range(start, block.read_count)
+                position = _position_by_id(Scanned(scan, block, places, self._at, self._author))
+        cached, index, _, size_bytes = run
         rt.bytes_charged += size_bytes  # They take no work and no memory.
         rt.reads += len(index)
-        rt.charge(len(index) * COUNTED_ENTRY_STEPS)
-        entries = Scanned(scan, block, range(start, block.read_count), self._at, self._author)
         batch = gathered(rt, self._wide_scan, cached, index, self._at, self._author)
-        return batch.positioned(_position_by_id(entries)) if type(scan) is IndexScan else batch
+        return batch.positioned(position)
+
+    def _matching(self, rt: Runtime, block: RowBlock, wanted: int) -> Run | None:
+        scan, entries = self._scan, self._entries
+        if entries is None or not entries.can_skip or not isinstance(scan, IndexScan):
+            return None
+        if not (terms := scan.selecting_fields(rt)):
+            return None
+        (first,) = block.ids([block.read_count])
+        if run := scan.documents(rt).read_matching(first, wanted, scan.column_names, terms):
+            self._entries = entries.skipped(block, int(run[2][-1]))
+            self._blocks, self._block = self._entries.blocks(self._wanted), None
+        return run
+
+
+def index_scan(
+    rt: Runtime,
+    scan: Scan,
+    index: IndexDefinition,
+    rows: IndexRows,
+    at: int | None,
+    demand: Demand,
+    *,
+    is_bounded: bool,
+) -> Operator:
+    """Return the documents of the entries `rows`, which have an upper bound if `is_bounded`.
+
+    A wide batch takes positions from IDs, so it cannot have several entries of one document.
+    """
+    if not rt.view.has_cache or any(value.path.mva for value in index.values):
+        return BlockScan(rt, scan, rows.blocks, at, demand)
+    return LookupScan(rt, scan, rows.blocks, at, demand, None if is_bounded else rows)
+
+
+def _position_without_values(doc_id: int) -> Any:
+    return [[], doc_id]
 
 
 def _position_by_id(entries: Scanned) -> Callable[[int], Any]:
