@@ -5,9 +5,10 @@ import json
 import os
 import re
 import shlex
+import shutil
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from operator import methodcaller
@@ -22,7 +23,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import run, wait_for
 from devcluster.deploy import Database
 from devcluster.failures import Unavailable
-from devcluster.images import TARGETS, Image
+from devcluster.images import TARGETS, Image, ensure_image
 from devcluster.paths import REPOSITORY
 from devcluster.providers.local.cluster import each_of
 from devcluster.providers.local.node import Node
@@ -50,6 +51,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 MEGABYTES = 2
 WRITES_PER_STEP = 50
 PAGE = (REPOSITORY / "docs/how-to/upgrade.md").read_text()
+OLDER_CODE = """FROM {image} AS faunadb
+COPY code /opt/older
+USER 0
+RUN ["python3", "-m", "compileall", "-q", "--invalidation-mode=unchecked-hash", "/opt/older"]
+USER 65532:65532
+ENV PYTHONPATH=/opt/older:/opt/code
+"""
 
 
 @dataclass(frozen=True)
@@ -92,13 +100,24 @@ def build_images(tree: Tree) -> list[Image]:
     return [Image(target, tag) for target in TARGETS]
 
 
-def load_version(kubernetes: Cluster, tree: Tree) -> Version:
+def load_database_code(kubernetes: Cluster, tree: Tree) -> Version:
+    """Load an image with a tree's database on today's Python and libraries, which is quick."""
+    context = tree.root.with_name("context")
+    shutil.copytree(tree.root / "database/faunadb", context / "code/faunadb")
+    (context / ".dockerignore").write_text("*\n!code\n")
+    (context / "Dockerfile").write_text(OLDER_CODE.format(image=kubernetes.images["faunadb"]))
+    return load_version(kubernetes, tree, lambda _: [ensure_image("faunadb", context)])
+
+
+def load_version(
+    kubernetes: Cluster, tree: Tree, build: Callable[[Tree], list[Image]] = build_images
+) -> Version:
     """Build a tree's images, and load them into every node."""
     machines = kubernetes.machines.nodes.values() if kubernetes.machines else ()
     nodes = [node for node in machines if isinstance(node, Node)]
     if not nodes:
         raise Unavailable("This cluster cannot load another image. Set FAUNA_TEST_PROVIDER=local.")
-    images = build_images(tree)
+    images = build(tree)
     for image in images:
         each_of(nodes, methodcaller("load", image.archive))
     return Version(tree, replace(kubernetes, images={i.target: i.reference for i in images}))
@@ -281,7 +300,7 @@ def test_downgrade_is_refused_and_the_guide_goes_back_with_a_backup(
         for each in released_versions()
         if 0 < released_level(f"faunadb:{each.version}") < WORKING_TREE.feature_level
     )
-    old = load_version(kubernetes, released_version(version, tmp_path / "source"))
+    old = load_database_code(kubernetes, released_version(version, tmp_path / "source"))
     new = Version(WORKING_TREE, kubernetes)
     old_tag, new_tag = (each.member_image.rpartition(":")[2] for each in (old, new))
     image = {"repository": old.member_image.rpartition(":")[0], "tag": old_tag}
@@ -311,7 +330,8 @@ def test_downgrade_is_refused_and_the_guide_goes_back_with_a_backup(
         assert 0 == terminal.run(change)[0]
         env.await_condition("Ready", "ImageTooOld")
         wait = "kubectl -n shop wait pod/orders-image-check-member --timeout=120s"
-        assert 0 == terminal.run(f"{wait} --for=jsonpath={{.status.phase}}=Succeeded")[0]
+        for state in ("create", "jsonpath={.status.phase}=Succeeded"):
+            assert 0 == terminal.run(f"{wait} --for={state}")[0]
         check = kubernetes.get("pod", "orders-image-check-member", namespace)
         assert {"feature_level": old.tree.feature_level} == json.loads(
             termination(check)["message"]
