@@ -98,11 +98,12 @@ def small_column_cache(seed: int) -> Iterator[None]:
         for module, name, sizes in (
             (reading, "FIRST_BLOCK_ROWS", (2, 8)),
             (reading, "LARGE_ROWS", (2, 8)),
-            (reading, "PATCHED_ROWS_MIN", (3, 1024)),
+            (cache, "PATCHED_ROWS_MIN", (3, 1024)),
             (reading, "SCANNED_PER_LOOKUP", (4, 1000)),
             (segments, "ROWS_MAX", (6, 16, 1000)),
             (cache, "WRITES_MIN", (8, 64, 64)),
             (row_blocks, "CACHED_FROM_LOOKUPS", (0, 3)),
+            (row_blocks, "RUN_WEIGHT_MIN", (0, 0, 3)),
         ):
             patches.enter_context(patch.object(module, name, rng.choice(sizes)))
         yield
