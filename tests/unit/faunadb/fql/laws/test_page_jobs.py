@@ -410,17 +410,17 @@ def test_frozen_cursor_shows_no_later_data_when_a_field_of_its_filter_is_gone(be
 
 def test_filter_of_a_function_is_tested_for_every_later_page():
     source = f"{{ Line.create({{}}); {OWN}.order(.n, .id) }}"
-    skip = "Set.paginate(cursor).after"
+    skip = "if (cursor.endsWith(' ')) Set.paginate(cursor.trim()).after"
     store = store_with(
         SHOP.replace("(SOURCE).paginate(2)", f"({source}).paginate(1)")
-        .replace("else Set", f"else if (Account(1).owner == 'ada') {skip} else Set")
+        .replace("else Set", f"else {skip} else Set")
         .replace("STEPS", "o.update({ paid: true }).paid")
         .replace("ROLE", "server")
     )
     store.data("Account.create({ id: 1, owner: 'ada', balance: 0 })")
     store.data("[1, 2, 3].forEach(id => Order.create({ id: id, account: Account(1) }))")
     secret = store.data(f"{TOKEN}.secret")
-    third = store.data("job(c)", secret, c=store.data("job(null)", secret))
+    third = store.data("job(c)", secret, c=store.data("job(null)", secret) + " ")
     store.data("Account(1).update({ owner: 'bob', balance: 500 })")
 
     assert store.error("job(c)", secret, c=third) == "outdated_page"
