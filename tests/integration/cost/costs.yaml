@@ -135,6 +135,6 @@ operations:
     bytecodes_by_package: {api: 1956, cache: 400, disk: 17923, errors: 10, failures: 6, fql: 121908, histogram: 213, model: 4069, net: 164, node: 16055, other: 2240, ports: 14, raft: 1958, server: 299,
       state_machine: 21, store: 35318, syscalls: 101}
   idle reconcile:
-    reason: recorded on Python 3.15
-    counts: {allocated_bytes: 982900, bytecodes: 129618, requests: 14.0, system_calls: 8.0}
-    bytecodes_by_package: {clients: 185, controllers: 39446, model: 40773, other: 26501, pki: 1340, render: 19838, runtime: 1535}
+    reason: the operator decides which image runs where in each reconcile
+    counts: {allocated_bytes: 1020544, bytecodes: 134590, requests: 14.0, system_calls: 8.0}
+    bytecodes_by_package: {clients: 185, controllers: 41790, model: 41969, other: 27313, pki: 1589, render: 20096, runtime: 1648}
