@@ -30,7 +30,10 @@ def files(name: str) -> list[str]:
 
 
 FIRST, EXPANDED, CONTRACTED = files("schema/posts.fsl")
-ROLLED_BACK = EXPANDED.replace("add .summary", "move .archived -> .hidden")
+ROLLED_BACK = EXPANDED.replace(
+    "(.hidden)\n", "(.hidden)\n  migrations { move .archived -> .hidden }\n"
+)
+(FILL,) = re.findall(r"faunadb shell '(Post.where\(.summary == null\).*)'", PAGE)
 RENAMED_AT_ONCE = """collection Post {
   title: String
   archived: Boolean = false
@@ -118,6 +121,8 @@ def test_no_request_fails_during_a_release_and_its_rollback(member: MemberProces
     assert "Field `.summary` is missing from the submitted schema" in refusal
 
     with app.running(V2):
+        assert "Some documents do not fit" in app.push(CONTRACTED).json()["error"]["message"]
+        assert 200 == app.admin_query(FILL).status
         assert "removes field `hidden`" in app.push(CONTRACTED).json()["warnings"][0]
         for secret in app.secrets:
             assert app.run(V1[0], secret) in ("invalid_query", "constraint_failure")
