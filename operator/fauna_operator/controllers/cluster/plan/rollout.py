@@ -261,7 +261,10 @@ def _may_be_reverted(view: View, pod: Pod) -> bool:
 
 
 def _record_good_template(view: View) -> Outcome:
-    """Record the desired template as good once all members are stable on it."""
+    """Record the desired template as good once all members are stable on it.
+
+    The first is recorded as soon as they work, so that an early change can be rolled back too.
+    """
     history = view.observed.inventory.templates
     level = view.images.record.feature_level
     good = TemplateHistory(
@@ -271,7 +274,7 @@ def _record_good_template(view: View) -> Outcome:
     if view.template_failed or view.staging.keeps_template or recorded:
         return NOTHING
     members = [p.id for p in view.configuration.members if not unschedulable_reason(view, p.id)]
-    if not all(is_stable(view, member_id) for member_id in members):
+    if not all((is_stable if history.good else _is_working)(view, each) for each in members):
         return NOTHING
     return Outcome(
         (RecordTemplate(template_config_map(view.desired, good), "all members are Ready with it"),)
@@ -314,10 +317,15 @@ def cannot_renew_lease(view: View, member_id: int) -> bool:
 def is_stable(view: View, member_id: int) -> bool:
     """Return whether a member is healthy, and has been Ready for `minReadyDuration`."""
     pod = view.observed.pod(member_id)
-    if pod is None or not pod.ready or pod.deleting or not view.healthy(member_id):
+    if pod is None or not _is_working(view, member_id):
         return False
     min_ready_s = seconds(view.desired.spec.update_strategy.min_ready_duration)
     return view.observed.ready_s.get(pod.uid, 0.0) >= min_ready_s
+
+
+def _is_working(view: View, member_id: int) -> bool:
+    pod = view.observed.pod(member_id)
+    return pod is not None and pod.ready and not pod.deleting and view.healthy(member_id)
 
 
 def _next_leader(view: View, leader: int) -> int:
