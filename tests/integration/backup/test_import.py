@@ -115,7 +115,7 @@ def test_export_is_replicated_and_audited_and_its_users_log_in(
         lines = "".join(member.log.read_text() for member in shared_cluster.members).splitlines()
         return [line for line in lines if "import_batch.create" in line and "Credential" in line]
 
-    assert "/shop" in wait_until(audit_lines, "the audit entry")[0]
+    wait_until(lambda: any('"/shop"' in line for line in audit_lines()), "the audit entry")
 
 
 @pytest.mark.extended
