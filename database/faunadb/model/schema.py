@@ -295,6 +295,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         return (*self.indexes, *self.aggregates)
 
     @property
+    def all_backing_indexes(self) -> tuple[IndexDefinition, ...]:
+        """The `backing_indexes` of this definition, followed by those of the staged one."""
+        return (*self.backing_indexes, *(self.staged.backing_indexes if self.staged else ()))
+
+    @property
     def type_check(self) -> IndexDefinition | None:
         """The hidden index of a staged definition with narrower types, or None."""
         return next((index for index in self.indexes if index.fits is not None), None)

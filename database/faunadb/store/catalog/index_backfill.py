@@ -113,7 +113,7 @@ def _wait_for_space(buffer: Buffer, schema: Schema, number: int) -> None:
     Totals lose their `builder` and are therefore checked, because 0.6.0 would continue their build.
     """
     for coll in schema.collections.values():
-        for index in (*coll.backing_indexes, *(coll.staged.backing_indexes if coll.staged else ())):
+        for index in coll.all_backing_indexes:
             if index.status is IndexStatus.BUILDING and (index.id == number or index.is_aggregate):
                 builder = None if index.is_aggregate else index.builder or None
                 changes: Fields = {"reason": WAITS_FOR_SPACE, "builder": builder}

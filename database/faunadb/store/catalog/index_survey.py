@@ -68,8 +68,7 @@ class SurveyScanner:
 
     def _add(self, reader: Reader, scope: int, coll: CollectionDefinition) -> None:
         survey = self._survey
-        staged = coll.staged.backing_indexes if coll.staged else ()
-        for index in {one.id: one for one in (*coll.backing_indexes, *staged)}.values():
+        for index in {one.id: one for one in coll.all_backing_indexes}.values():
             if index.needs_check or index.is_outdated:
                 survey.unchecked += 1
                 if len(survey.checks) < LISTED_MAX:

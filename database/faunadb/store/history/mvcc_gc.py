@@ -299,7 +299,7 @@ def _held_times(
     coll: CollectionDefinition, is_idle: Callable[[int], bool], *, is_index: bool
 ) -> Iterator[int]:
     """Yield the times at which running builds and checks read the documents, or the entries."""
-    for index in (*coll.backing_indexes, *(coll.staged.backing_indexes if coll.staged else ())):
+    for index in coll.all_backing_indexes:
         if index.checked_at_us and index.needs_check and not is_idle(index.id):
             yield index.checked_at_us
         is_advancing = index.status is IndexStatus.BUILDING and not index.failure
@@ -311,7 +311,6 @@ def _collection_with(
     collections: Iterable[CollectionDefinition], index: int
 ) -> CollectionDefinition | None:
     for coll in collections:
-        staged = () if coll.staged is None else coll.staged.backing_indexes
-        if any(known.id == index for known in (*coll.backing_indexes, *staged)):
+        if any(known.id == index for known in coll.all_backing_indexes):
             return coll
     return None
