@@ -98,7 +98,7 @@ def _verify_secret(view: View, claim: SecretClaim) -> Document:
         raise unauthorized()
     assert document is not None
     if document.ttl is None and document.data.get("ttl") is not None:
-        raise unauthorized()  # 0.5.0 has stored `TransactionTime()` without an expiry.
+        raise unauthorized()  # A stored `ttl` of `TransactionTime()` may lack its expiry.
     return document
 
 

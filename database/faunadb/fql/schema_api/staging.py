@@ -10,8 +10,8 @@ Queries see none of them, and cannot change the active definitions until the com
 also stores its staged definition next to the active one, and the staged indexes are built in the
 background (`store/catalog/staging.py`). A commit activates the definitions once all are built.
 
-Note: up to version 0.6.0, queries could change and rename staged definitions, which the files do
-not show. A commit and its diff therefore use the definitions.
+Note: a schema that version 0.6.0 or earlier has staged can hold changes and renames that its files
+do not show. A commit and its diff therefore use the definitions.
 """
 
 from collections.abc import Iterator, Sequence

@@ -62,9 +62,8 @@ class ArgumentUses:
         self._absent: dict[Span, _AbsentKey] = {}
         self.tested: set[Hashable] = set()  # Paths, each with a type for which it is tested.
         self._tests: set[Span] = set()  # The comparisons with a literal.
-        self._compared: dict[
-            Span, list[tuple[Hashable, Type]]
-        ] = {}  # The operands of all comparisons.
+        # The operands of all comparisons.
+        self._compared: dict[Span, list[tuple[Hashable, Type]]] = {}
 
     # ------------------------------------------------------------ absent keys
 

@@ -141,9 +141,7 @@ class DecodedCursor(NamedTuple):
     privileges: Privileges | None
     watches_documents: bool
     copied: Sequence[int]  # See `copied_collections`.
-    is_frozen: (
-        bool  # `freeze_order` has replaced the set of a function with a role by its elements.
-    )
+    is_frozen: bool  # `freeze_order` has replaced a set, in a function with a role.
 
 
 def encode_cursor(
