@@ -50,7 +50,7 @@ WRITE_ITEM = "Item.byId(id)!.update({ n: n })"
 ITEM_INDEX_STATUS = "Item.definition.indexes.byM?.status"
 IS_ITEM_INDEX_RIGHT = "Item.byM().map(.m).toArray() == Item.all().map(.m).toArray().order()"
 READ = "Register.byId(id)!.value"
-WRITE = "Register.byId(id)!.update({ value: value }).value"
+WRITE = "[Register.byId(id)!.update({ value: value }).value, Time.now().toMicros(), newId()]"
 SLOW = "'a'.matches('(a*)*')\n"  # sends the query after it to a worker
 COMPARE_AND_SET = (
     "let register = Register.byId(id)!\n"
@@ -322,12 +322,14 @@ class Client:
         outcome: history.Outcome,
         response: QueryResponse | None,
     ) -> None:
-        result, ts = None, 0
+        result, ts, now_us, new_id = None, 0, 0, ""
         if response is not None and planned.text == READ_BY_INDEX and _lacks_index(response):
             outcome, response = history.Outcome.FAILED, None
         if response is not None:
             result, ts = _decode_result(planned, response), response.txn_ts
             self._newest_ts = max(self._newest_ts, ts)
+            if planned.kind == "write":
+                result, now_us, new_id = result
         self._scheduler.record_detail(
             f"operations {outcome}",
             f"{self._name} {planned.kind} {planned.key} {planned.argument} {outcome} {result}",
@@ -343,6 +345,8 @@ class Client:
                 end=self._scheduler.now_us * 1000,
                 client=self._name,
                 ts=ts,
+                now_us=now_us,
+                new_id=new_id,
             )
         )
 

@@ -50,6 +50,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     end: int
     client: str = ""
     ts: int = 0  # the transaction timestamp in microseconds, or 0 if unknown
+    now_us: int = 0  # the result of `Time.now()` in the query, or 0 if unknown
+    new_id: str = ""  # the result of `newId()` in the query, or "" if unknown
 
     def __post_init__(self) -> None:
         assert self.start <= self.end, "an operation cannot end before it starts"

@@ -9,6 +9,7 @@
 - No member acknowledges more than its disk holds, and none truncates a committed entry.
 - An acknowledged write is durable on a quorum.
 - Transaction timestamps follow real time, and a read sees the writes with earlier timestamps.
+- `Time.now()` in a write lies between its request and its commit, and no ID is generated twice.
 - Cluster time does not follow a short jump of the wall clocks.
 
 Note: these invariants are about the whole cluster, not about one member's view. A member that was
@@ -17,6 +18,7 @@ paused may have a stale view, provided that it has no effect on the others or on
 
 import heapq
 import itertools
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
@@ -297,6 +299,19 @@ def check_snapshots(operations: Iterable[Operation]) -> None:
             raise Violation(f"the read at {each.ts} misses an earlier write: {each}")
         if each.kind == "write" or (each.kind == "cas" and each.result):
             values.append(each.argument if each.kind == "write" else each.argument[1])
+
+
+def check_generated(succeeded: Sequence[Operation]) -> None:
+    """Raise `Violation` if a write saw a time outside its own duration, or repeated an ID."""
+    ends = sorted((each.end, each.ts) for each in succeeded)
+    newest = [0, *itertools.accumulate((ts for _, ts in ends), max)]
+    ids = set[str]()
+    for each in succeeded:
+        if each.now_us and not newest[bisect_left(ends, (each.start,))] < each.now_us <= each.ts:
+            raise Violation(f"the time {each.now_us} is outside the write at {each.ts}: {each}")
+        if each.new_id and each.new_id in ids:
+            raise Violation(f"the ID {each.new_id} was generated twice: {each}")
+        ids.add(each.new_id)
 
 
 def check_times(responses: Iterable[tuple[int, int, int]]) -> None:

@@ -60,7 +60,7 @@ from faunadb_sim.faults import FaultInjector, SlowHardware
 from faunadb_sim.fencing.role_changes import RoleChanges, with_rare_faults
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
-from faunadb_sim.invariants import InvariantChecker, check_snapshots, check_times
+from faunadb_sim.invariants import InvariantChecker, check_generated, check_snapshots, check_times
 from faunadb_sim.linearizable import check
 from faunadb_sim.loads import COUNT, LOAD_SETUP, Loads, sweeps_without_pause
 from faunadb_sim.network import Network
@@ -451,6 +451,7 @@ class Simulation:
         check_same_states(list(self.hosts.values()))
         succeeded = [o for o in self.operations if o.outcome is history.Outcome.OK]
         check_times([(o.start // 1000, o.end // 1000, o.ts) for o in succeeded])
+        check_generated(succeeded)
         loss = self._loss
         for operations in loss.histories(self.operations) if loss else [self.operations]:
             violation = check(operations)

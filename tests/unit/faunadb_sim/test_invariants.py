@@ -3,6 +3,7 @@
 from typing import cast
 
 import pytest
+from msgspec.structs import replace
 
 from faunadb.model.codec import EnableWrites, encode_payload
 from faunadb.ports import LogRestart, Recovered
@@ -20,7 +21,13 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import Token, Write
 from faunadb.raft.messages import AppendResponse, VoteResponse
 from faunadb_sim.durability_model import DurabilityModel
-from faunadb_sim.invariants import InvariantChecker, check_quorums_overlap, check_times
+from faunadb_sim.history import Operation, Outcome
+from faunadb_sim.invariants import (
+    InvariantChecker,
+    check_generated,
+    check_quorums_overlap,
+    check_times,
+)
 from faunadb_sim.scheduler import Scheduler, Violation
 
 ONE = MemberId(1)
@@ -160,6 +167,21 @@ def test_timestamps_must_be_unique_and_follow_real_time(
         return
     with pytest.raises(Violation, match=failure):
         check_times(responses)
+
+
+@pytest.mark.parametrize(
+    ("now_us", "new_id", "failure"),
+    [(100, "2", "outside the write"), (201, "2", "outside the write"), (200, "1", "twice")],
+)
+def test_write_sees_a_time_of_its_own_duration_and_a_new_id(
+    now_us: int, new_id: str, failure: str
+) -> None:
+    first = Operation("a", "write", 1, 1, Outcome.OK, 1, 2, ts=100, now_us=90, new_id="1")
+    second = Operation("b", "write", 1, 1, Outcome.OK, 3, 4, ts=200, now_us=101, new_id="2")
+
+    check_generated([first, second])
+    with pytest.raises(Violation, match=failure):
+        check_generated([first, replace(second, now_us=now_us, new_id=new_id)])
 
 
 def test_simultaneous_events_run_in_scheduling_order() -> None:
