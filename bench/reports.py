@@ -1,13 +1,19 @@
 """Benchmark of reports and of exact vector search, beside PostgreSQL, pgvector and DuckDB.
 
     make bench NAME=reports ARGS="--baseline CHECKOUT --output bench/results/reports.json"
+    make bench NAME=reports ARGS="--only reports --documents 50000 --rounds 3 --match Top"
+    make bench NAME=reports ARGS="--only vectors --vectors 30000 --dimensions 1536 --callers large"
 
 A figure is the CPU time of a server for one query, in milliseconds. It is the median of rounds in
-which the systems take turns, after some rounds that fill their caches. Each report follows 25
+which the systems take turns, after some rounds that fill their caches. Each query follows 25
 writes that all systems get. The run fails unless all systems return the same rows.
 
+Each query has three callers: a server key, and a user of a large and of a small tenant, whose role
+admits a quarter and a 200th of the documents. In SQL, a condition selects the tenant.
+
 The member has default settings and a memory limit, which needs root. The others have typed columns,
-one thread for a query, and enough memory for their data and their sorts. No index helps any system.
+one thread for a query, and enough memory for their data and their sorts. The member and PostgreSQL
+have the same indexes, which begin with the tenant.
 With a baseline, both checkouts also run each report as the first one after a restart.
 """
 
@@ -38,10 +44,17 @@ from bench.compare.measure import DEFERRED_WORK_S, Row, cpu_s, wait_until_idle
 from bench.compare.other_load import recording_other_load
 from bench.compare.programs import DUCKDB, POSTGRES, install
 from bench.compare.systems import environment_of, postgres, run_in_shell, verify_checkout
-from bench.report_queries import Sale, random_sale
+from bench.report_queries import Report, Sale, random_org, random_sale
 
 from faunadb.model.arrays.scalars import Array
-from support.process.cluster import DIE_WITH_PARENT, MemberProcess, Response, cluster, wait_until
+from support.process.cluster import (
+    DIE_WITH_PARENT,
+    SECRET,
+    MemberProcess,
+    Response,
+    cluster,
+    wait_until,
+)
 from support.process.memory_limit import memory_limit
 
 OURS = "faunadb"
@@ -71,7 +84,10 @@ def main() -> None:
     )
     parser.add_argument("--only", choices=PARTS, help="repeat one part, and keep the others")
     parser.add_argument("--documents", type=int, nargs="+", default=[200_000, 1_000_000])
-    parser.add_argument("--vectors", type=int, nargs="+", default=[50_000, 100_000])
+    parser.add_argument("--vectors", type=int, nargs="+", default=[50_000, 200_000])
+    parser.add_argument("--dimensions", type=int, default=384)
+    parser.add_argument("--callers", choices=queries.CALLERS, nargs="+", default=queries.CALLERS)
+    parser.add_argument("--match", default="", help="run only the queries with this in their name")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--memory-mib", type=int, default=1024, help="0 sets no limit")
     parser.add_argument("--baseline", type=Path, help="another checkout of this database")
@@ -94,9 +110,10 @@ def run_part(name: str, options: argparse.Namespace) -> results.Part:
     }
     with recording_other_load(part), member_of(results.ROOT, options.memory_mib) as member:
         if name == "reports":
-            part["sizes"] = list(reports(member, options.documents, options.rounds))
+            part["sizes"] = list(reports(member, options))
         elif name == "vectors":
-            part["sizes"] = list(searches(member, options.vectors, options.rounds))
+            part["sizes"] = list(searches(member, options))
+            part["dimensions"] = options.dimensions
         else:
             with member_of(options.baseline.resolve(), options.memory_mib) as baseline:
                 part["sizes"] = [cold_reports(member, baseline, options.documents[0])]
@@ -117,13 +134,25 @@ def member_of(checkout: Path, memory_mib: int) -> Iterator[MemberProcess]:
         yield stack.enter_context(members).leader()
 
 
-def send(member: MemberProcess, text: str, **arguments: Any) -> Response:
+def send(member: MemberProcess, text: str, secret: str = SECRET, **arguments: Any) -> Response:
     body = json.dumps({"query": text, "arguments": arguments}).encode()
-    return member.post(body, TIMEOUT_S + 10, {"x-query-timeout-ms": str(TIMEOUT_S * 1000)})
+    headers = {"authorization": f"Bearer {secret}", "x-query-timeout-ms": str(TIMEOUT_S * 1000)}
+    return member.post(body, TIMEOUT_S + 10, headers)
 
 
-def fql(member: MemberProcess, text: str, **arguments: Any) -> Any:
-    return send(member, text, **arguments).data
+def fql(member: MemberProcess, text: str, secret: str = SECRET, **arguments: Any) -> Any:
+    return send(member, text, secret, **arguments).data
+
+
+def callers(member: MemberProcess, names: Iterable[str]) -> Iterator[tuple[str, int | None, str]]:
+    """Yield the name, the tenant and the secret of each caller."""
+    for name in names:
+        org = queries.CALLERS[name]
+        yield name, org, SECRET if org is None else fql(member, queries.FQL_TOKEN, org=org)
+
+
+def matching(all_queries: Mapping[str, Report], part: str) -> dict[str, Report]:
+    return {name: query for name, query in all_queries.items() if part in name}
 
 
 @contextmanager
@@ -186,10 +215,11 @@ def summary(name: str, rounds: Sequence[Mapping[str, float]]) -> Row:
     return row
 
 
-def overall(size: int, rows: Sequence[Row], member: MemberProcess) -> Row:
+def overall(size: int, caller: str, rows: Sequence[Row], member: MemberProcess) -> Row:
     ratios = {one: round(median(row["ratio"][one] for row in rows), 2) for one in rows[0]["ratio"]}
     totals = {
         "size": size,
+        "caller": caller,
         "median_ratio": ratios,
         "cache_mib": round(member.metric(CACHE_BYTES) / MIB),
         "cache_limit_mib": round(member.metric("faunadb_column_cache_limit_bytes") / MIB),
@@ -201,8 +231,8 @@ def overall(size: int, rows: Sequence[Row], member: MemberProcess) -> Row:
 # ---------------------------------------------------------------- reports
 
 
-def reports(member: MemberProcess, sizes: Iterable[int], rounds_count: int) -> Iterator[Row]:
-    """Yield the measurements at each size, as the collection grows."""
+def reports(member: MemberProcess, options: argparse.Namespace) -> Iterator[Row]:
+    """Yield the measurements of each caller at each size, as the collection grows."""
     rng, loaded = Random(1), 0
     with postgresql() as postgres_peer, duckdb() as duckdb_peer:
         peers = {"postgresql": postgres_peer, "duckdb": duckdb_peer}
@@ -210,23 +240,26 @@ def reports(member: MemberProcess, sizes: Iterable[int], rounds_count: int) -> I
             fql(member, text)
         for peer in peers.values():
             peer.sql(queries.SQL_SCHEMA)
+        postgres_peer.sql(queries.SQL_INDEXES)
         new_ids = count(10**9)
-        for size in sorted(sizes):
+        for size in sorted(options.documents):
             sales = [random_sale(rng, number) for number in range(loaded, size)]
             loaded = size
             load_member(member, sales)
             load_peers(peers.values(), sales)
-            rows = []
-            for name, report in queries.REPORTS.items():
-                sides = {OURS: (member.pid, partial(fql, member, report.fql))}
-                sides |= {key: (it.pid, partial(it.rows, report.sql)) for key, it in peers.items()}
-                rounds = []
-                for _ in range(WARM_UP_ROUNDS + rounds_count):
-                    ids = [*rng.sample(range(size), UPDATES), *islice(new_ids, CREATES)]
-                    write(member, peers.values(), [random_sale(rng, number) for number in ids])
-                    rounds.append(measured(sides))
-                rows.append(summary(name, rounds[WARM_UP_ROUNDS:]))
-            yield overall(size, rows, member)
+            for caller, org, secret in callers(member, options.callers):
+                rows = []
+                for name, report in matching(queries.REPORTS, options.match).items():
+                    sql = report.sql.format(rows=queries.sql_rows("sale", org))
+                    sides = {OURS: (member.pid, partial(fql, member, report.fql, secret))}
+                    sides |= {key: (it.pid, partial(it.rows, sql)) for key, it in peers.items()}
+                    rounds = []
+                    for _ in range(WARM_UP_ROUNDS + options.rounds):
+                        ids = [*rng.sample(range(size), UPDATES), *islice(new_ids, CREATES)]
+                        write(member, peers.values(), [random_sale(rng, number) for number in ids])
+                        rounds.append(measured(sides))
+                    rows.append(summary(name, rounds[WARM_UP_ROUNDS:]))
+                yield overall(size, caller, rows, member)
 
 
 def load_member(member: MemberProcess, sales: Sequence[Sale]) -> None:
@@ -279,7 +312,7 @@ def cold_reports(member: MemberProcess, baseline: MemberProcess, size: int) -> R
             restart(one)
         sides = {key: (one.pid, partial(fql, one, text)) for key, one in members.items()}
         rows.append(summary(name, [measured(sides)]))
-    return overall(size, rows, member)
+    return overall(size, "server", rows, member)
 
 
 def restart(member: MemberProcess) -> None:
@@ -294,56 +327,95 @@ def restart(member: MemberProcess) -> None:
 # ---------------------------------------------------------------- vectors
 
 
-def searches(member: MemberProcess, sizes: Iterable[int], rounds_count: int) -> Iterator[Row]:
-    """Yield the measurements at each number of vectors, as the collection grows."""
-    rng, loaded = np.random.default_rng(1), 0
+class Passage(NamedTuple):
+    number: int
+    org: int
+    vector: Array
+
+
+def searches(member: MemberProcess, options: argparse.Namespace) -> Iterator[Row]:
+    """Yield the measurements of each caller at each number of vectors, as the collection grows."""
+    rng, loaded = Random(1), 0
+    random_vector = partial(
+        np.random.default_rng(1).standard_normal, options.dimensions, np.float32
+    )
+
+    def passages(numbers: Iterable[int]) -> list[Passage]:
+        return [Passage(number, random_org(rng), random_vector()) for number in numbers]
+
     with postgresql() as peer:
-        fql(member, queries.FQL_VECTOR_SCHEMA)
-        peer.sql(queries.SQL_VECTOR_SCHEMA)
-        for size in sorted(sizes):
-            vectors = rng.standard_normal((size - loaded, queries.DIMENSIONS), np.float32)
-            load_vectors(member, peer, list(enumerate(vectors, loaded)))
+        for text in queries.FQL_VECTOR_SCHEMA:
+            fql(member, text)
+        peer.sql(queries.SQL_VECTOR_SCHEMA.format(dimensions=options.dimensions))
+        new_ids = count(10**9)
+        for size in sorted(options.vectors):
+            load_vectors(member, peer, passages(range(loaded, size)))
             loaded = size
-            rows = []
-            for name, search in queries.SEARCHES.items():
-                filling_ms = fill_cache(member, search.fql, vector=_base64(vectors[0]))
-                rounds = []
-                for _ in range(rounds_count):
-                    vector = rng.standard_normal(queries.DIMENSIONS, np.float32)
-                    ours = partial(fql, member, search.fql, vector=_base64(vector))
-                    theirs = partial(peer.rows, search.sql.format(vector.tolist()))
-                    sides = {OURS: (member.pid, ours), "pgvector": (peer.pid, theirs)}
-                    rounds.append(measured(sides))
-                rows.append(summary(name, rounds) | {"filling_ms": filling_ms})
-            yield overall(size, rows, member)
+            for caller, org, secret in callers(member, options.callers):
+                rows = []
+                for name, search in matching(queries.SEARCHES, options.match).items():
+                    ours = partial(fql, member, search.fql, secret)
+                    sql = partial(search.sql.format, rows=queries.sql_rows("passage", org))
+                    filling_ms = fill_cache(member, partial(ours, vector=_base64(random_vector())))
+                    rounds = []
+                    for _ in range(options.rounds):
+                        ids = [*rng.sample(range(size), UPDATES), *islice(new_ids, CREATES)]
+                        write_vectors(member, peer, passages(ids))
+                        vector = random_vector()
+                        sides = {
+                            OURS: (member.pid, partial(ours, vector=_base64(vector))),
+                            "pgvector": (peer.pid, partial(peer.rows, sql(vector=vector.tolist()))),
+                        }
+                        rounds.append(measured(sides))
+                    rows.append(summary(name, rounds) | {"filling_ms": filling_ms})
+                    print(f"{'':32} the first runs took {filling_ms}")
+                yield overall(size, caller, rows, member)
 
 
-def fill_cache(member: MemberProcess, text: str, **arguments: Any) -> list[int]:
+def fill_cache(member: MemberProcess, query: Callable[[], Any]) -> list[int]:
     """Repeat a query while the cache grows, and return the CPU milliseconds of each run."""
     times_ms: list[int] = []
     has_grown = True
     while has_grown or len(times_ms) < WARM_UP_ROUNDS:
         size_bytes, before_s = member.metric(CACHE_BYTES), cpu_s(member.pid)
-        fql(member, text, **arguments)
+        query()
         times_ms.append(round((cpu_s(member.pid) - before_s) * 1000))
         has_grown = member.metric(CACHE_BYTES) > size_bytes
     return times_ms
 
 
-def load_vectors(member: MemberProcess, peer: Peer, vectors: Sequence[tuple[int, Array]]) -> None:
-    for start in range(0, len(vectors), VECTOR_BATCH):
-        batch = [(number, _base64(one)) for number, one in vectors[start : start + VECTOR_BATCH]]
-        fql(member, queries.FQL_CREATE_VECTORS, passages=batch)
+def load_vectors(member: MemberProcess, peer: Peer, passages: Sequence[Passage]) -> None:
+    for start in range(0, len(passages), VECTOR_BATCH):
+        _send_passages(member, queries.FQL_CREATE_VECTORS, passages[start : start + VECTOR_BATCH])
+    _copy_passages(peer, passages)
+    peer.sql("vacuum analyze; checkpoint;")
+    wait_until_idle([member.pid, peer.pid])
+
+
+def write_vectors(member: MemberProcess, peer: Peer, passages: Sequence[Passage]) -> None:
+    """Do what `write` does for sales."""
+    for number, passage in enumerate(passages):
+        text = queries.FQL_UPDATE_VECTORS if number < UPDATES else queries.FQL_CREATE_VECTORS
+        _send_passages(member, text, [passage])
+    peer.sql(f"delete from passage where number in {tuple(one.number for one in passages)};")
+    _copy_passages(peer, passages)
+    time.sleep(DEFERRED_WORK_S)
+
+
+def _send_passages(member: MemberProcess, text: str, passages: Iterable[Passage]) -> None:
+    fql(member, text, passages=[(one.number, one.org, _base64(one.vector)) for one in passages])
+
+
+def _copy_passages(peer: Peer, passages: Iterable[Passage]) -> None:
     with tempfile.NamedTemporaryFile() as file:  # in the binary format of `copy`
         file.write(b"PGCOPY\n\xff\r\n\0" + bytes(8))
-        for number, vector in vectors:
+        for number, org, vector in passages:
             cell = struct.pack(">hh", len(vector), 0) + vector.astype(">f4").tobytes()
-            head = struct.pack(">h5i", 3, 4, number, 4, number % queries.TOPICS, len(cell))
-            file.write(head + cell)
+            topic = number % queries.TOPICS
+            file.write(struct.pack(">h7i", 4, 4, number, 4, org, 4, topic, len(cell)) + cell)
         file.write(struct.pack(">h", -1))
         file.flush()
-        peer.sql(f"copy passage from '{file.name}' (format binary); vacuum analyze; checkpoint;")
-    wait_until_idle([member.pid, peer.pid])
+        peer.sql(f"copy passage from '{file.name}' (format binary);")
 
 
 def _base64(vector: Array) -> str:
