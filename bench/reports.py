@@ -336,9 +336,10 @@ class Passage(NamedTuple):
 def searches(member: MemberProcess, options: argparse.Namespace) -> Iterator[Row]:
     """Yield the measurements of each caller at each number of vectors, as the collection grows."""
     rng, loaded = Random(1), 0
-    random_vector = partial(
-        np.random.default_rng(1).standard_normal, options.dimensions, np.float32
-    )
+    normal = np.random.default_rng(1)
+
+    def random_vector() -> Array:
+        return normal.standard_normal(options.dimensions, np.float32)
 
     def passages(numbers: Iterable[int]) -> list[Passage]:
         return [Passage(number, random_org(rng), random_vector()) for number in numbers]

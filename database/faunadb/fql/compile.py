@@ -14,7 +14,7 @@ from faunadb.fql.compiler.lower import lambda_code, lower
 from faunadb.fql.compiler.scope import DEEP_NODES_MAX, FREE_NESTING_LEVELS, Scope
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
-from faunadb.fql.runtime.program import Program, Uses, is_read_only, uses_of, walk_nodes
+from faunadb.fql.runtime.program import Program, Uses, reachable_uses, uses_of, walk_nodes
 from faunadb.fql.runtime.state import Compiler
 from faunadb.fql.runtime.values import LambdaCode
 from faunadb.fql.stdlib import STANDARD_LIBRARY
@@ -46,7 +46,7 @@ def compile_query(
         names = [placeholder_name(number) for number in range(placeholders)]
         scope = Scope([*names, *arguments], "*query*")
         body = lower(tree, scope)
-        read_only = is_read_only(tree, scope.global_names, schema, uses_of_function)
+        uses = reachable_uses(tree, scope.global_names, schema, uses_of_function)
     except RecursionError:
         raise _nesting_error() from None
     return Program(
@@ -55,7 +55,8 @@ def compile_query(
         tree.span,
         _placeholder_spans(tree, placeholders),
         arguments,
-        read_only,
+        not (uses.names_a_write or uses.has_computed_keys),
+        uses.names_a_write,
         compiler_of(schema),
     )
 

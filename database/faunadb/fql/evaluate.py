@@ -74,11 +74,13 @@ def run(
     variables: Mapping[str, Any] | None = None,
     *,
     explain: bool = False,
+    as_read: bool = False,
 ) -> EvaluationResult:
     """Evaluate `program` and store the number of steps used in `budget.spent`.
 
     `arguments` are the values of the template's placeholders, and `variables` are the request's
-    named arguments. `explain` adds the plans to the statistics, and turns on hints.
+    named arguments. `explain` adds the plans to the statistics, and turns on hints. With `as_read`,
+    a program that is not proven to be read-only raises `WriteAttempted` instead of writing.
 
     Raises `QueryError`, with the lines logged so far in its `log` attribute. Raises
     `InvalidRequest` if a variable refers to a module or definition that does not exist, and
@@ -88,7 +90,9 @@ def run(
     so that only the rows that it needs can make it fail. One that writes to the collection of a
     later page, or fails before it could, is evaluated again with the current versions of its pages.
     """
-    attempt = partial(_attempt, program, arguments, view, context, budget, variables)
+    attempt = partial(
+        _attempt, program, arguments, view, context, budget, variables, as_read=as_read
+    )
     try:
         return attempt(explain=explain, is_repeated=False)
     except PageIsWritten:
@@ -110,9 +114,10 @@ def _attempt(
     variables: Mapping[str, Any] | None,
     *,
     explain: bool,
+    as_read: bool,
     is_repeated: bool,
 ) -> EvaluationResult:
-    rt = _runtime(program, view, context, budget)
+    rt = _runtime(program, view, context, budget, as_read=as_read)
     if is_repeated:
         rt.bytes_charged = rt.view.bytes_read
         rt.exact_stats = budget.exact_stats  # The cost includes that of the first evaluation.
@@ -159,7 +164,9 @@ def _attempt(
     return EvaluationResult(result, _log_lines(rt, program, wants_hints=wants_hints), stats)
 
 
-def _runtime(program: Program, view: View, context: Context, budget: Budget) -> Runtime:
+def _runtime(
+    program: Program, view: View, context: Context, budget: Budget, *, as_read: bool
+) -> Runtime:
     compiler = within_budget(program.compiler, budget)
     rt = Runtime(view, context, compiler, budget.steps_max, IndexPlanner())
     rt.predicates = PredicateCache()
@@ -169,7 +176,8 @@ def _runtime(program: Program, view: View, context: Context, budget: Budget) -> 
     if context.live is not None:
         rt.effect_limit = READ
         rt.effect_scope = "live queries"
-    elif program.read_only:
+    elif program.read_only or as_read:
+        rt.is_presumed_read = not program.read_only
         rt.effect_limit = READ
         rt.effect_scope = "a query that is proven to be read-only"
     else:

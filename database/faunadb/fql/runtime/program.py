@@ -3,7 +3,8 @@
 A query is read-only if it accesses no member that is named like a writing method, refers only to
 user-defined functions that are read-only themselves, and uses no computed keys (`doc[x]` can select
 a method). The analysis is conservative: any other query is treated as a write (safety rule 1 in
-`docs/internals/safety.md`).
+`docs/internals/safety.md`). Computed keys nearly always select data, so a query that has no other
+way to write is first evaluated as a read, which ends with `WriteAttempted` before any write.
 
 Note: the result holds for one schema version only, because creating a function changes what a name
 refers to.
@@ -40,7 +41,8 @@ class Program(msgspec.Struct, frozen=True):
     """A compiled query.
 
     The frame of `body` holds the placeholder values, then the request's arguments in the order of
-    `names`, then `slots` local variables. `span` covers the entire query.
+    `names`, then `slots` local variables. `span` covers the entire query. Unless it
+    `names_a_write`, it is `read_only` or could write only through a computed key.
     """
 
     body: Code
@@ -49,6 +51,7 @@ class Program(msgspec.Struct, frozen=True):
     placeholder_spans: tuple[tuple[int, int], ...]
     names: tuple[str, ...]
     read_only: bool
+    names_a_write: bool
     compiler: Compiler
 
 
@@ -65,41 +68,44 @@ def walk_nodes(root: Any) -> Iterator[Node]:
 
 
 class Uses(msgspec.Struct, frozen=True):
-    """Whether a piece of code may write by itself and, if not, what it refers to and contains."""
+    """Whether a piece of code names a write and, if not, what it refers to and contains."""
 
-    may_write: bool
+    names_a_write: bool
     names: tuple[str, ...] = ()
     has_lambdas: bool = False
+    has_computed_keys: bool = False
 
 
-def is_read_only(
+def reachable_uses(
     root: Any, global_names: Container[str], schema: Schema, uses_of_function: Callable[[str], Uses]
-) -> bool:
-    """Return whether the tree `root` provably performs no writes.
+) -> Uses:
+    """Return whether the tree `root` or a function that it can call names a write or computes keys.
 
     `uses_of_function` analyses the body of a user-defined function. It is called at most once for
     each function. Of the names in `root`, only its `global_names` can refer to a function.
     """
     own = uses_of(root)
-    pending = [Uses(own.may_write, tuple([name for name in own.names if name in global_names]))]
+    pending = [Uses(own.names_a_write, tuple([name for name in own.names if name in global_names]))]
     seen = set[int]()
+    has_computed_keys = own.has_computed_keys
     while pending:
         uses = pending.pop()
-        if uses.may_write:
-            return False
+        if uses.names_a_write:
+            return uses
+        has_computed_keys |= uses.has_computed_keys
         for name in uses.names:
             definition = schema.names.get(name)
             if isinstance(definition, FunctionDefinition) and definition.id not in seen:
                 seen.add(definition.id)
                 pending.append(uses_of_function(definition.body))
-    return True
+    return Uses(names_a_write=False, has_computed_keys=has_computed_keys)
 
 
 def uses_of(root: Any) -> Uses:
     """Analyse the tree `root` without looking into the functions that it calls."""
     member_accesses: set[int] = set()
     variables: list[Variable] = []
-    has_lambdas = False
+    has_lambdas = has_computed_keys = False
     for node in walk_nodes(root):
         match node:
             case Lambda() | ShortLambda():
@@ -109,20 +115,21 @@ def uses_of(root: Any) -> Uses:
             case Chain(base=Variable(name="Function") as base, links=(Field() | Method(), *_)):
                 member_accesses.add(id(base))
             case Method(name="upsert"):  # An extension can only be called directly.
-                return Uses(may_write=True)
+                return Uses(names_a_write=True)
             case Field(name=name) | Method(name=name):
                 if name in WRITE_NAMES or name == "Function":
-                    return Uses(may_write=True)
+                    return Uses(names_a_write=True)
             case Index(arguments=arguments):
-                if not all(_is_read_only_key(key) for key in arguments):
-                    return Uses(may_write=True)
+                keys = [key.value for key in arguments if isinstance(key, Literal)]
+                has_computed_keys |= len(keys) < len(arguments)
+                if any(isinstance(key, str) and key in WRITE_NAMES for key in keys):
+                    return Uses(names_a_write=True)
     if any(v.name in _MAY_WRITE_GLOBALS and id(v) not in member_accesses for v in variables):
-        return Uses(may_write=True)
+        return Uses(names_a_write=True)
     names = tuple(dict.fromkeys(v.name for v in variables))
-    return Uses(may_write=False, names=names, has_lambdas=has_lambdas)
-
-
-def _is_read_only_key(key: Any) -> bool:
-    if not isinstance(key, Literal):
-        return False
-    return not isinstance(key.value, str) or key.value not in WRITE_NAMES
+    return Uses(
+        names_a_write=False,
+        names=names,
+        has_lambdas=has_lambdas,
+        has_computed_keys=has_computed_keys,
+    )

@@ -68,6 +68,10 @@ class Past(NamedTuple):
     present: View
 
 
+class WriteAttempted(Exception):
+    """A query that was presumed to be a read must be evaluated again as a write."""
+
+
 class Compiler(Protocol):
     """A compiler for the FQL text stored in the schema and in cursors, provided by `compile`."""
 
@@ -127,6 +131,7 @@ class Runtime:
     effect_scope: str = ""  # The construct that set the limit, for error messages.
     at: int | None = None  # The read time in microseconds, or None for the query's snapshot.
     base_at: int | None = None  # The read time outside `at()`, set while resuming a cursor.
+    is_presumed_read: bool = False  # It is evaluated as a read, without a proof that it is one.
     may_write: bool = False  # True for a client's query that is not proven to be read-only.
     pages: PageDocuments | None = None  # Set once such a query has resumed a cursor.
     epoch: int = 0  # Incremented by each write, which invalidates the versions cached in `Doc`.
@@ -330,8 +335,10 @@ class Runtime:
             raise NeedsRows("the documents are too large for a batch")
 
     def require_effect(self, effect: int, action: str) -> None:
-        """Raise `invalid_effect` if `effect` exceeds the current limit."""
+        """Raise `invalid_effect` or `WriteAttempted` if `effect` exceeds the current limit."""
         if effect > self.effect_limit:
+            if effect == WRITE and self.is_presumed_read:
+                raise WriteAttempted
             raise invalid_effect(action, effect, self.effect_scope)
 
     def require_rows(self, name: str) -> None:

@@ -19,6 +19,8 @@ from faunadb.fql.importing.endpoint import handle_import
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.context import SERVER_ROLES, Context, LiveClock
 from faunadb.fql.runtime.login_budget import LoginBudget
+from faunadb.fql.runtime.program import Program
+from faunadb.fql.runtime.state import WriteAttempted
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from faunadb.fql.schema_api.endpoints import (
     SchemaResponse,
@@ -71,13 +73,24 @@ def _fql(fql: Fql, evaluation: Evaluation) -> QueryResponse:
     prepared = evaluation.programs.prepare(fql, schema, evaluation.budget)
     if isinstance(prepared, QueryResponse):
         return prepared
-    if evaluation.is_read and not prepared.program.read_only:
+    if evaluation.is_read and not may_run_as_read(prepared.program, evaluation.query):
         raise NotReadOnly
     query = evaluation.query
     if query.login_id and group_of(query.tenant.path) == LOGINS:
         evaluation.budget.login = LoginBudget()
         evaluation.budget.login.charge_request(fql.body, prepared.text)
-    return _run_prepared(fql, prepared, evaluation)
+    try:
+        return _run_prepared(fql, prepared, evaluation)
+    except WriteAttempted:
+        raise NotReadOnly from None
+
+
+def may_run_as_read(program: Program, query: Query) -> bool:
+    """Return whether `program` is expected not to write.
+
+    A retry needs a proof, because its first attempt may have written, and have a stored response.
+    """
+    return program.read_only or (query.attempt == 1 and not program.names_a_write)
 
 
 def _run_prepared(fql: Fql, prepared: PreparedQuery, evaluation: Evaluation) -> QueryResponse:
@@ -106,6 +119,7 @@ def _run_prepared(fql: Fql, prepared: PreparedQuery, evaluation: Evaluation) -> 
             budget,
             prepared.arguments,
             explain=fql.explain,
+            as_read=evaluation.is_read,
         )
         data = encode_result(outcome.result, prepared.format, budget.check_text)
     except QueryError as error:

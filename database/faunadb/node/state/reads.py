@@ -20,6 +20,7 @@ from faunadb.node.call import Call
 from faunadb.node.overload.pauses import Evaluation, Failure, NoPlace, TimeLimit
 from faunadb.node.overload.stalls import Stage
 from faunadb.node.query.engine import QueryEngine
+from faunadb.node.query.handlers import may_run_as_read
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.responses import fill_txn_time
@@ -180,7 +181,7 @@ class LocalReads(ReadEvaluator):
             found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
         return found
 
-    def _is_read_only_in(self, schema: Schema, call: Call) -> bool:
+    def _is_read_only_in(self, schema: Schema, call: Call, *, needs_proof: bool = False) -> bool:
         kind = call.query.kind
         if not isinstance(kind, Fql):
             return kind.access is Access.READ
@@ -195,7 +196,11 @@ class LocalReads(ReadEvaluator):
             return False  # too costly to prepare here, so the leader passes it to a worker
         finally:
             stalls.end_turn(call.query, Stage.COMPILATION)
-        is_read_only = isinstance(prepared, QueryResponse) or prepared.program.read_only
+        is_read_only = isinstance(prepared, QueryResponse) or (
+            prepared.program.read_only
+            if needs_proof
+            else may_run_as_read(prepared.program, call.query)
+        )
         if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
             call.shape.is_read_only = is_read_only
         if is_read_only or self._core.role is Role.LEADER:  # The leader evaluates any other query.
@@ -211,7 +216,7 @@ class LocalReads(ReadEvaluator):
             return True
         try:
             schema = self._callers.schema_at(call.query.caller, call.ts)
-            return schema is not None and self._is_read_only_in(schema, call)
+            return schema is not None and self._is_read_only_in(schema, call, needs_proof=True)
         except OverBudget, InvalidRequest:
             return False
         except Exception as error:  # noqa: BLE001 - a failure boundary

@@ -13,6 +13,7 @@ from faunadb.fql.compile import compile_query
 from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.context import Context
+from faunadb.fql.runtime.state import WriteAttempted
 from support.fql.real_store import RealStore
 
 SETUP = (
@@ -20,6 +21,7 @@ SETUP = (
     'Function.create({ name: "Pure", body: "x => x + 1" })',
     'Function.create({ name: "Write", body: "x => C.create({ n: x })" })',
     'Function.create({ name: "Through", body: "x => Write(x)" })',
+    'Function.create({ name: "Pick", body: "(x, key) => x[key]" })',
     'Function.create({ name: "Loop", body: "x => if (x == 0) 0 else Loop(x - 1)" })',
 )
 
@@ -54,6 +56,38 @@ def test_reads_are_classified_as_read_only(schema: Any, text: str) -> None:
 def test_possible_writes_are_never_classified_as_read_only(schema: Any, text: str) -> None:
     """This includes writes through aliases, computed member names and stored functions."""
     assert not compile_query(text, schema).read_only
+
+
+@pytest.mark.parametrize(
+    ("text", "names_a_write"),
+    [("[1][0 + 0]", False), ('Pick(C(1), "n")', False), ('C(1)!["delete"]', True),
+     ("Write([1][0 + 0])", True), ('Pick(Write, "n")', True)],
+)  # fmt: skip
+def test_computed_key_is_neither_a_write_nor_a_proof(
+    schema: Any, text: str, names_a_write: bool
+) -> None:
+    program = compile_query(text, schema)
+
+    assert (False, names_a_write) == (program.read_only, program.names_a_write)
+
+
+@pytest.mark.parametrize(
+    "call", ["d[k]()", "[d].map(x => x[k]())", "C.all().map(x => x[k]()).toArray()",
+             "C.where(x => x[k]() != null).count()", "C.all().map(x => x[k]())"],
+)  # fmt: skip
+def test_presumed_read_ends_before_a_write(call: str) -> None:
+    database = RealStore()
+    for text in (SETUP[0], "Set.sequence(0, 40).forEach(n => C.create({ id: n }))"):
+        view = database.view()
+        run(compile_query(text, view.schema), [], view, Context(), Budget(100_000))
+        database.commit(view)
+    view = database.view()
+    program = compile_query(f'let d = C(1)!\nlet k = "del" + "ete"\n{call}', view.schema)
+
+    with pytest.raises(WriteAttempted):
+        run(program, [], view, Context(), Budget(100_000), as_read=True)
+
+    assert 0 == view.bytes_written
 
 
 def test_misclassified_query_fails_instead_of_writing(schema: Any) -> None:

@@ -117,7 +117,7 @@ def _cannot_write(rt: Runtime, function: Any) -> bool:
     uses = function.code.columns.uses()
     rt.charge(len(uses.names) >> 3)
     named = map(rt.schema.names.get, uses.names)
-    return not uses.may_write and FunctionDefinition not in map(type, named)
+    return not uses.names_a_write and FunctionDefinition not in map(type, named)
 
 
 def within_memory[T](rt: Runtime, memo: Memo, evaluate: Callable[..., T], *args: Any) -> T | None:

@@ -198,6 +198,27 @@ def test_query_that_may_write_leaves_the_cache_alone():
     assert not leader.state.columns.tables
 
 
+@pytest.mark.usefixtures("small_cache")
+@pytest.mark.parametrize(("attempt", "is_cached"), [(1, True), (2, False)])
+def test_computed_subscript_is_a_read_unless_an_earlier_attempt_may_have_written(
+    attempt, is_cached
+):
+    leader = leader_with(DOCUMENTS)
+    text = "let name = 'a'\nT.all().sum(d => d[name])"
+
+    assert sum(range(DOCUMENTS)) == leader.data(text, attempt=attempt)
+    assert is_cached == bool(leader.state.columns.tables)
+
+
+@pytest.mark.parametrize("start", ["", "'a'.matches('(a*)*')\n"], ids=["loop", "worker"])
+def test_computed_subscript_that_selects_a_write_is_applied_once(start):
+    leader = leader_with(DOCUMENTS)
+    text = start + "let d = T(3)!\nd['up' + 'date']({a: d.a + 1}).a"
+
+    assert [4, 5] == [value(served(leader, query(text))) for _ in range(2)]
+    assert 5 == leader.data("T(3)!.a")
+
+
 # ---------------------------------------------------------------- changes without a write
 
 
