@@ -5,8 +5,8 @@
       + add index `byName`
 
 Additions come first, then removals, then modifications, each ordered by kind and name. Changes to
-fields are listed only as the migrations that existing documents go through. A modified item with
-nothing to list gets the line "No semantic changes."
+fields are listed as the migrations that existing documents go through, if there are any. A modified
+item with nothing to list gets the line "No semantic changes."
 
 Note: the diff must be empty if nothing changes, because Fauna's CLI tests for that.
 """
@@ -16,10 +16,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from faunadb.fql.fsl.files import KINDS, Change, DefinitionKey, Location
 from faunadb.fql.fsl.to_definition import Fields, path_text
 from faunadb.fql.migrations.steps import StepSummary
-from faunadb.fql.schema_api.diff_parts import Part, definition_parts
+from faunadb.fql.schema_api.diff_parts import FIELDS_GROUP, Part, definition_parts, field_parts
 from faunadb.model.schema import SystemCollection
 
-_GROUPS = ("Computed fields", "Indexes", "Constraints", "Configuration")
+_GROUPS = (FIELDS_GROUP, "Computed fields", "Indexes", "Constraints", "Configuration")
 _KIND_ORDER = list(KINDS)
 _REQUIRED_FIELDS = ("name", "body", "signature", "issuer", "jwks_uri")
 Locations = Mapping[DefinitionKey, Location]
@@ -75,6 +75,9 @@ def _body(change: Change, migrated: Sequence[StepSummary]) -> Iterator[str]:
     (coll, name), before, after = change.key, change.before, change.after
     old = _minimal_parts(coll, after or {}) if before is None else definition_parts(coll, before)
     new = _minimal_parts(coll, before or {}) if after is None else definition_parts(coll, after)
+    if before is not None and after is not None and not migrated:
+        old |= field_parts(before)
+        new |= field_parts(after)
     groups: dict[str, list[str]] = {}
     if after is not None and after["name"] != name:
         group = "Configuration" if coll == SystemCollection.COLLECTION else ""
@@ -82,7 +85,7 @@ def _body(change: Change, migrated: Sequence[StepSummary]) -> Iterator[str]:
     for group, line in _diff_parts(old, new):
         groups.setdefault(group, []).append(line)
     if migrated:
-        yield "* Defined fields:"
+        yield f"* {FIELDS_GROUP}:"
         for step in migrated:
             yield from _STEP_FORMATTERS[step.kind](step)
             for field in step.displaced:

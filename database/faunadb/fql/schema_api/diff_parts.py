@@ -17,6 +17,8 @@ from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.fql.syntax.unparse import quote, unparse
 from faunadb.model.schema import SystemCollection
 
+FIELDS_GROUP = "Defined fields"
+
 
 class Part(msgspec.Struct, frozen=True):
     """One part of a definition, identified by `label`. `group` is its heading, or "" for none."""
@@ -48,6 +50,18 @@ def definition_parts(coll: int, fields: Fields) -> dict[str, Part]:
             parts = _role(fields)
         case _:
             parts = _access_provider(fields)
+    return {part.label: part for part in parts}
+
+
+def field_parts(fields: Fields) -> dict[str, Part]:
+    """Return the declared fields and the wildcard of a collection, by label."""
+    declared = dict(fields.get("fields") or {})
+    if fields.get("wildcard"):
+        declared["*"] = {"signature": fields["wildcard"]}
+    parts = (
+        Part(f"field `{name}`", FIELDS_GROUP, body=repr(sorted(field.items())))
+        for name, field in declared.items()
+    )
     return {part.label: part for part in parts}
 
 

@@ -42,7 +42,8 @@ def test_put_check_and_delete_item(store: RealStore) -> None:
     text = "collection A { a: Int; b: Int; index i { terms [.a] } }"
     response = store.schema("check", text, name="A", kind="collections", diff="semantic")
     title = "* Modifying collection `A` at main.fsl:1:1:"
-    assert f"{title}\n  * Indexes:\n  + add index `i`\n\n" == response.body["diff"]
+    fields = "  * Defined fields:\n  + add field `b`\n"
+    assert f"{title}\n{fields}\n  * Indexes:\n  + add index `i`\n\n" == response.body["diff"]
     response = store.schema("check_delete", name="r", kind="roles", diff="summary")
     assert "* Removing role `r`" in response.body["diff"]
     assert FILE == store.schema("file", name="main.fsl").body["content"]

@@ -60,6 +60,9 @@ DIFF = """* Adding collection `New` to m.fsl:19:1
 * Removing collection `Gone` from m.fsl:18:1
 
 * Modifying collection `A` at m.fsl:1:1:
+  * Defined fields:
+  ~ change field `a`
+
   * Computed fields:
   ~ change computed field `d`
 
