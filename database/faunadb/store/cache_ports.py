@@ -65,6 +65,10 @@ class CachedCollection(Protocol):
         """
         ...
 
+    def segment(self, doc_id: int, names: Iterable[str]) -> Any:
+        """Return the `CachedBlock` whose range has `doc_id`, or None. It counts as unread."""
+        ...
+
     def matching_run(
         self, first: int, count: int, names: Iterable[str], terms: dict[str, Value]
     ) -> Run | None:

@@ -23,7 +23,8 @@ class IndexProbe:
     """One index that is complete in the snapshot of `scan`.
 
     `scan(start, end, reverse=False)` yields the live versions in a key range, and `first` returns
-    the first of them or None. `count(start, end, limit)` counts them without recording a read.
+    the first of them or None. `count(start, end, limit)` counts them without recording a read,
+    and `record(start, end)` records one without making it.
     `entries` is `ReadView._entries` for that snapshot. `charge` is called for each entry that is
     sorted in memory.
     """
@@ -37,9 +38,11 @@ class IndexProbe:
         charge: Callable[[], None],
         *,
         count: Callable[[bytes, bytes, int], int],
+        record: Callable[[bytes, bytes], None],
         entries: Callable[..., IndexRows],
     ) -> None:
         self._count = count
+        self._record = record
         self._entries = entries
         self._first = first
         self._context = context
@@ -52,6 +55,14 @@ class IndexProbe:
         head = self._head(terms)
         for key, _ in self._scan(head, keys.successor(head)):
             yield keys.entry_doc_id(key[: -keys.SUFFIX_BYTES])
+
+    def skip(self, terms: Sequence[Value], lower: Bound | None, upper: Bound | None) -> None:
+        head = self._head(terms)
+        if len(terms) < len(self._index.terms):
+            self._record(head, keys.successor(head))
+        else:
+            bounds = index_range(head, self._index, lower, upper)
+            self._record(bounds.start, bounds.end)
 
     def representatives(self) -> Iterator[int]:
         return (keys.entry_doc_id(key[: -keys.SUFFIX_BYTES]) for key in self._first_keys())

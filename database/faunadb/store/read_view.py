@@ -384,7 +384,10 @@ class ReadView:
 
         context = self._index_context(self.schema.collections[coll], past)
         entries = partial(self._entries, past)
-        return IndexProbe(context, index, scan, first, charge, count=count, entries=entries)
+        record = self._buffer.record_range_read
+        return IndexProbe(
+            context, index, scan, first, charge, count=count, record=record, entries=entries
+        )
 
     def search(
         self,

@@ -7,9 +7,10 @@ that the query has read, and the document of an index entry is added when it is 
 """
 
 import struct
+from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import compress, filterfalse, islice, repeat
+from itertools import compress, filterfalse, repeat
 from operator import add
 from typing import Any, Protocol
 
@@ -48,6 +49,7 @@ NEARBY_IDS_MIN = 24  # Fewer documents are always found by seeks.
 CACHED_FROM_LOOKUPS = 256  # A read that finds fewer documents by ID does not try the cache.
 RUN_WEIGHT_MIN = 64  # For shorter runs in a segment, the calls of NumPy cost more than they save.
 RUNS_AVERAGED = 4
+RUN_ROWS_MAX = 32_768
 NEARBY_ROWS = 12  # The first block of such a scan, which shows whether it pays.
 NEARBY_PAUSE_BLOCKS = 4  # The blocks that are found by seeks after a scan has not paid.
 _pack_id, unpack_id = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
@@ -150,6 +152,7 @@ class DocumentLookup:
         self._open_cached = open_cached
         self._cached: CachedCollection | None = None
         self._found_count = 0
+        self._is_large = False  # It finds at least `CACHED_FROM_LOOKUPS` documents.
         self._found_weight = 0
         self._run_surplus = RUN_WEIGHT_MIN * RUNS_AVERAGED
         self._buffer = buffer
@@ -178,33 +181,51 @@ class DocumentLookup:
                 yield self._decoder.documents(Block([key], [raw]))
 
     def blocks(
-        self, ids: Iterable[int], wanted: Callable[[], int]
+        self, ids: array[int], wanted: Callable[[], int]
     ) -> Iterator[DocumentBlock | LookupBlock]:
-        rest = iter(ids)
+        start = 0
         count = min(wanted(), FIRST_BLOCK_ROWS)
-        while some := list(islice(rest, count)):
+        self._is_large |= len(ids) >= CACHED_FROM_LOOKUPS and wanted() >= CACHED_FROM_LOOKUPS
+        while some := ids[start : start + count].tolist():
             count = min(2 * count, BLOCK_PAIRS_MAX)
-            if self._open_cached and self._found_count >= CACHED_FROM_LOOKUPS:
-                yield LookupBlock(self, some)
+            if self._open_cached and self._is_large:
+                yield (block := LookupBlock(self, some, memoryview(ids)[start:]))
+                start += block.read_count
             else:
                 yield from self.find(some)
+                start += len(some)
+
+    def segment(self, doc_id: int, names: Iterable[str]) -> Any:
+        assert self._open_cached is not None
+        self._cached = self._cached or self._open_cached()
+        return self._cached.segment(doc_id, names)
+
+    def earn(self, weight: int) -> None:
+        """Count work that the cache could have saved towards filling it."""
+        self._found_weight += weight
+        if self._cached is not None and self._is_large:
+            self._cached.earn(self._found_weight)
 
     def cached_field(self, ids: Sequence[int], name: str) -> tuple[Column, list[int]] | None:
         """Return the result of `CachedCollection.find`, once the reader has shown to be large."""
-        if self._open_cached is None or self._found_count < CACHED_FROM_LOOKUPS:
+        if self._open_cached is None or not self._is_large:
             return None
         self._cached = self._cached or self._open_cached()
         return self._cached.find(ids, name)
 
-    def read_run(self, block: Any, end: int, names: Iterable[str]) -> Run | None:
-        """Read the next documents of a block before `end`, if the cache has their fields `names`.
+    def read_run(self, block: Any, count: int, names: Iterable[str]) -> Run | None:
+        """Read the next documents of a block, up to `count`, if the cache has their fields `names`.
 
         Return None for good once the runs have been too short, as when the IDs are scattered.
         """
         if self._open_cached is None or self._run_surplus < 0:
             return None
         self._cached = self._cached or self._open_cached()
-        ids = block.ids(range(block.read_count, end))
+        start = block.read_count
+        if type(block) is LookupBlock:
+            ids = block.following[start : start + min(count, RUN_ROWS_MAX)]
+        else:
+            ids = block.ids(range(start, min(len(block), start + count)))
         if (run := self._cached.first_run(ids, names)) is not None:
             block.read(block.read_count + len(run.rows))
             self._count_run(run, is_read=type(block) is DocumentBlock)
@@ -221,8 +242,12 @@ class DocumentLookup:
             self._count_run(run, is_read=False)
         return run
 
+    def _count_found(self, count: int) -> None:
+        self._found_count += count
+        self._is_large |= self._found_count >= CACHED_FROM_LOOKUPS
+
     def _count_run(self, run: Run, *, is_read: bool) -> None:
-        self._found_count += len(run.rows)
+        self._count_found(len(run.rows))
         self._run_surplus += weight_of(len(run.rows), run.size_bytes) - RUN_WEIGHT_MIN
         if not is_read:
             self._counter.bytes_read += run.size_bytes
@@ -236,13 +261,11 @@ class DocumentLookup:
 
     def find(self, ids: Sequence[int]) -> Iterator[DocumentBlock]:
         """Yield the unread documents of live index entries, which have the same TTL as they."""
-        self._found_count += len(ids)
+        self._count_found(len(ids))
         for block in self._live_blocks(self._prefixes(ids)):
             record = partial(self._record_part, block.keys)
             found = DocumentBlock(block, record, self._counter, self._decoder)
-            self._found_weight += weight_of(len(found), sum(found.sizes))
-            if self._cached is not None and self._found_count >= CACHED_FROM_LOOKUPS:
-                self._cached.earn(self._found_weight)
+            self.earn(weight_of(len(found), sum(found.sizes)))
             yield found
 
     def _prefixes(self, ids: Sequence[int]) -> list[bytes]:
@@ -301,13 +324,20 @@ class DocumentLookup:
 
 
 class LookupBlock:
-    """The documents with `ids`, which exist. Each is read when one of its fields is needed."""
+    """The documents with `ids`, which exist. Each is read when one of its fields is needed.
+
+    `following` begins with `ids`, and has those of later blocks too, which a run may also read.
+    """
 
     __slots__ = (
-        "_counted", "_fields", "_ids", "_lookup", "_parts", "_rows", "_size_bytes", "read_count",
+        "_counted", "_fields", "_ids", "_lookup", "_parts", "_rows", "_size_bytes", "following",
+        "read_count",
     )  # fmt: skip
 
-    def __init__(self, lookup: DocumentLookup, ids: list[int]) -> None:
+    def __init__(
+        self, lookup: DocumentLookup, ids: list[int], following: Sequence[int] = ()
+    ) -> None:
+        self.following = following
         self._lookup = lookup
         self._ids = ids
         # The documents that have been looked up, and their rows and fields by place.

@@ -5,6 +5,7 @@
     racing       the combination of lookups that take turns (pure)
     merging      the merge of ordered reads into the order of a sort
     reading      the documents that chosen lookups find, in the order of the set that they replace
+    cached       the constraints of a plan on the column cache, which races the index
     stages       the operators that only a planned read needs
     operators    the same documents in batches
     candidates   the set that replaces a scan, with faster ways to read a single index

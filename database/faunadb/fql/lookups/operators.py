@@ -7,8 +7,9 @@ Invariants: a reader that may not read every document gets the same documents as
 and no condition of its query is tested on a document outside its confinement.
 """
 
+from array import array
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import compress, count, islice, repeat
 from operator import not_
 from typing import Any
@@ -16,6 +17,7 @@ from typing import Any
 from faunadb.fql.executor.batches.filters import Authorize
 from faunadb.fql.executor.batches.operators import (
     AtIds,
+    Blocks,
     Chain,
     Fallback,
     LookupScan,
@@ -29,14 +31,25 @@ from faunadb.fql.executor.scans import CollectionScan, IndexScan, uncovered_scan
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet
 from faunadb.fql.lookups import reading as by_row
 from faunadb.fql.lookups.reading import ENTRY_STEPS, ById, ByIndex, BySortKey, Reading
-from faunadb.fql.lookups.stages import FIRST_TURN_ROWS, Admit, Found, InOrder, Paced
-from faunadb.fql.planner.choice import BY_ID, Lookup, Plan, Race, is_in_id_order
+from faunadb.fql.lookups.stages import (
+    FIRST_TURN_ROWS,
+    Admit,
+    Found,
+    InOrder,
+    Overtaken,
+    Paced,
+    is_on_column,
+)
+from faunadb.fql.planner.choice import BY_ID, MERGED_LOOKUPS_MAX, Lookup, Plan, Race, is_in_id_order
 from faunadb.fql.planner.constraints import Formula
 from faunadb.fql.runtime.reading import Demand, Operator
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.runtime.view import IndexRows, RowBlock
+from faunadb.fql.runtime.view import DocumentLookup, IndexRows, RowBlock
+lazy from faunadb.fql.lookups.cached import Matches
 
 PROVEN_LOOKUPS_MAX = 16  # For more, proving each could cost more than testing their documents.
+CACHED_FROM_ENTRIES = 200  # The column cache joins the race after this many entries of each plan.
+ENTRIES_PER_LOOKUP = 8  # Reading this many costs as much as finding a document by its ID.
 
 
 def is_plain(plan: Plan) -> bool:
@@ -85,7 +98,7 @@ class PlanOperators:
             return self._race(with_base=with_scan)
         if plan is not None and is_unordered and not any(one.path.mva for one in plan.index.values):
             self._demand = self._demand if self._fields.is_free else self._demand.with_values
-            return self._accepted(Chain(map(self._entries, self._lookups)))
+            return self._accepted(self._in_any_order(reading, plan))
         if plan is not None and is_in_id_order(plan) and len(lookups := self._occupied()) == 1:
             lower, upper = reading.bounds(lookups[0].prefix)
             lookup = lookups[0]._replace(lower=lower, upper=upper)
@@ -166,12 +179,42 @@ class PlanOperators:
         scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
         return self._accepted(Found(rows, scan))
 
+    def _in_any_order(self, reading: ById, plan: Plan) -> Operator:
+        """Read the entries of `plan`. If they are many, continue in the order of the cache."""
+        rt = self._rt
+        entries = Chain(map(self._entries, self._lookups))
+        if not rt.view.has_cache:
+            return entries
+        new_scan = cache(self._collection_scan)
+        new_rival = cache(lambda: _CacheRival(rt, reading, new_scan().documents(rt), [plan]))
+
+        def rest(done: array[int], is_covered: bool) -> Operator | None:  # noqa: FBT001
+            if len(done) < CACHED_FROM_ENTRIES:
+                return None
+            lookup = new_scan().documents(rt)
+            if not is_covered:
+                blocks: Blocks = partial(
+                    _blocks_in_id_order, rt, reading, lookup, [plan], None, done=done
+                )
+            elif new_rival().has_won(len(done)):
+                blocks = partial(lookup.blocks, new_rival().ids(without=done))
+            else:
+                return None
+            return LookupScan(rt, new_scan(), blocks, self._source.base.at, self._demand)
+
+        return Overtaken(entries, rest)
+
+    def _collection_scan(self) -> CollectionScan:
+        fields = self._fields
+        rows = self._rt.view.rows(fields.coll.id)
+        return CollectionScan(self._rt, fields.reader, fields.coll.id, fields.at, rows)
+
     def _sorted_by_id(self, reading: ById, plans: Sequence[Plan], *, with_scan: bool) -> Operator:
         rt = self._rt
         fields = self._fields
-        coll = fields.coll.id
-        scan = CollectionScan(rt, fields.reader, coll, fields.at, rt.view.rows(coll))
-        blocks = partial(_blocks_in_id_order, rt, reading, plans, self._after, with_scan=with_scan)
+        scan = self._collection_scan()
+        arguments = rt, reading, scan.documents(rt), plans, self._after
+        blocks = partial(_blocks_in_id_order, *arguments, with_scan=with_scan)
         if with_scan:
             self._plan = None
             self._is_readable = fields.is_free
@@ -223,7 +266,7 @@ class PlanOperators:
         confinement = None if self._is_readable else self._source.confinement
         for formula in (confinement, self._source.formula):
             if formula is not None and not (rest := self._beyond_plan(formula)).is_open:
-                found = Admit(found, rest, on_hidden)
+                found = Admit(found, fields.coll, rest, on_hidden)
         if not self._is_readable:
             scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
             found = Authorize(found, scan, on_hidden)
@@ -270,21 +313,66 @@ def _rows_of(
     )
 
 
+class _CacheRival:
+    """The column cache as a further way to find the documents of `plans`, if it can test them."""
+
+    def __init__(
+        self, rt: Runtime, reading: ById, lookup: DocumentLookup, plans: Sequence[Plan]
+    ) -> None:
+        self._rt = rt
+        self._reading = reading
+        fields = reading.source.fields
+        is_possible = rt.view.has_cache and fields.at is None
+        for plan in plans:
+            is_possible &= plan.lookup_count <= MERGED_LOOKUPS_MAX and not plan.has_string_range
+            is_possible &= not any(path.mva for path in plan.index.paths)
+            is_possible &= all(is_on_column(fields.coll, one) for one in plan.used)
+        self._matches = Matches(rt, lookup, plans) if is_possible else None
+
+    def has_won(self, entries: int) -> bool:
+        """Let it catch up with that many entries of each plan."""
+        return self._matches is not None and self._matches.overtake(entries - CACHED_FROM_ENTRIES)
+
+    def count(self) -> int:
+        assert self._matches is not None
+        return self._matches.best()[1]
+
+    def ids(self, *, after: int = -1, leading: int = 0, without: Sequence[int] = ()) -> array[int]:
+        """Return `Matches.ids` for the best plan, whose entries then count as read."""
+        assert self._matches is not None
+        plan, _ = self._matches.best()
+        probe = self._reading.probe(plan.index, ())
+        for one in plan.lookups():
+            probe.skip(one.terms, one.lower, one.upper)
+        return self._matches.ids(plan, after=after, leading=leading, without=without)
+
+
 def _blocks_in_id_order(
     rt: Runtime,
     reading: ById,
+    lookup: DocumentLookup,
     plans: Sequence[Plan],
     after: int | None,
     wanted: Callable[[], int],
     *,
-    with_scan: bool,
+    with_scan: bool = False,
+    done: Sequence[int] = (),
 ) -> Iterator[RowBlock]:
     """Yield the documents of the plan that has the fewest entries, once its IDs are sorted.
 
     The plans take turns, as in `ById`, and the scan yields its documents meanwhile. Their number
     follows from the entries of the shortest plan, because old versions shift the ends of blocks.
+    If the column cache finds the IDs sooner, the documents are still the same. Those with the
+    IDs `done` are left out.
     """
-    fields = reading.source.fields
+
+    def quota_for(entries: int) -> int:
+        if not rt.may_read_ahead:  # A document that is not scanned by row must cause no conflict.
+            return 1 + (entries - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+        turns = (len(plans) * entries - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+        return FIRST_TURN_ROWS + turns if turns >= 0 else 0  # It begins with a whole block.
+
+    rival: _CacheRival | None = None
     reads = [(_id_blocks(rt, reading, plan), list[int]()) for plan in plans]
     scanned = _scanned_blocks(rt, reading, wanted)
     documents: RowBlock | None = None  # The next block of the scan.
@@ -293,10 +381,15 @@ def _blocks_in_id_order(
     rt.has_read_ahead |= with_scan and rt.may_read_ahead  # The plans read on while the scan waits.
     while True:
         blocks, found = min(reads, key=lambda read: len(read[1]))
-        turns = (len(reads) * len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
-        quota = FIRST_TURN_ROWS + turns if turns >= 0 else 0  # It begins with a whole block.
-        if not rt.may_read_ahead:  # A document that is not scanned by row must cause no conflict.
-            quota = 1 + (len(found) - by_row.FIRST_ENTRIES) // by_row.ENTRIES_PER_TURN
+        if len(found) >= CACHED_FROM_ENTRIES:
+            rival = rival or _CacheRival(rt, reading, lookup, plans)
+            if rival.has_won(len(found)):
+                leading = quota_for(rival.count()) - scanned_count if with_scan else 0
+                yield from lookup.blocks(
+                    rival.ids(after=last, leading=leading, without=done), wanted
+                )
+                return
+        quota = quota_for(len(found))
         while with_scan and scanned_count < quota:
             if (documents := documents or next(scanned, None)) is None:
                 return
@@ -309,12 +402,13 @@ def _blocks_in_id_order(
         if (ids := next(blocks, None)) is None:
             break
         found += ids
-        if len(found) > by_row.SORTED_IDS_MAX:
+        if len(found) > by_row.SORTED_IDS_MAX and not done:
             raise Unusual  # `ById` sorts them in several passes.
     if documents is not None:  # The rest of the quota is read by ID.
         found += documents.ids(range(quota - scanned_count))
-    rest = sorted(set(filter(last.__lt__, found)))
-    yield from rt.view.documents(fields.coll.id, at=fields.at).blocks(rest, wanted)
+    lookup.earn(len(found) // ENTRIES_PER_LOOKUP)
+    rest = set(filter(last.__lt__, found)).difference(done)
+    yield from lookup.blocks(array("q", sorted(rest)), wanted)
 
 
 def _id_blocks(rt: Runtime, reading: Reading, plan: Plan) -> Iterator[list[int]]:

@@ -1,10 +1,11 @@
 """The operators that only a planned read needs. `PlanOperators` combines them."""
 
+from array import array
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, chain, islice
 from operator import and_, eq, ne
-from typing import Any
+from typing import Any, cast
 
 from faunadb.fql.executor.batches.documents import Documents, Scanned, id_of
 from faunadb.fql.executor.batches.filters import Filter
@@ -12,12 +13,14 @@ from faunadb.fql.executor.batches.operators import Rows, Unusual
 from faunadb.fql.executor.scans import Scan
 from faunadb.fql.lookups.merging import SortKeys
 from faunadb.fql.lookups.reading import ENTRY_STEPS, Traversal
-from faunadb.fql.planner.constraints import Formula, OneOf, member_key
+from faunadb.fql.planner.constraints import Constraint, Formula, OneOf, member_key
 from faunadb.fql.planner.paths import is_derived
 from faunadb.fql.runtime.columns import Column, Places, selected
 from faunadb.fql.runtime.reading import Batch, Operator, WideBatch
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import Doc
+from faunadb.model.schema import CollectionDefinition
+lazy from faunadb.fql.lookups.cached import admitted
 
 FIRST_TURN_ROWS = 8  # The entries that a plan reads in its first turn of a race.
 TIES_MAX = 64  # A longer run of entries that sort alike is sorted by row.
@@ -66,39 +69,83 @@ class Paced(Operator):
         return batch
 
 
+class Overtaken(Operator):
+    """The documents of `source` in any order, until `rest` returns an operator for the others.
+
+    `rest` gets the IDs of the documents so far, and whether the entries have had all their fields.
+    """
+
+    may_be_wide = True
+
+    def __init__(
+        self, source: Operator, rest: Callable[[array[int], bool], Operator | None]
+    ) -> None:
+        self._source = source
+        self._rest = rest
+        self._ids: array[int] | None = array("q")  # None once it has been overtaken.
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        if self._ids is None:
+            return self._source.next(rt, wanted)
+        if (batch := self._source.next(rt, wanted)) is not None:
+            assert isinstance(batch.column, Scanned)
+            self._ids.fromlist(batch.column.ids())
+            scan = batch.column.scan
+            if (
+                rest := self._rest(self._ids, all(map(scan.covers, scan.column_names)))
+            ) is not None:
+                self._source = rest
+                self._ids = None
+        return batch
+
+    def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
+        return self._source.next_wide(rt, wanted) if self._ids is None else None
+
+
+def is_on_column(coll: CollectionDefinition, one: Constraint) -> bool:
+    """Return whether a constraint has no patterns, and is on a stored field of the top level."""
+    name, *deeper = one.path.parts
+    if deeper or one.path.mva or name == "ts" or is_derived(coll, one.path):
+        return False
+    return str(name).isidentifier() and not (type(one) is OneOf and one.patterns)
+
+
 class Admit(Filter):
     """The documents that a formula admits."""
 
     def __init__(
-        self, source: Operator, formula: Formula, on_rejected: Callable[[int], None] | None
+        self,
+        source: Operator,
+        coll: CollectionDefinition,
+        formula: Formula,
+        on_rejected: Callable[[int], None] | None,
     ) -> None:
         super().__init__(source, on_rejected)
+        self._has_columns = not formula.choices and all(
+            is_on_column(coll, one) for one in formula.constraints
+        )
         self._formula = formula
         self.may_be_wide = source.may_be_wide
 
     def test_wide(self, rt: Runtime, batch: WideBatch) -> Places:
-        found: Places = batch.passing(partial(self.test, rt))
-        return found
+        if self._has_columns:
+            found: Any = admitted(rt, *batch.cached_rows(), self._formula.constraints)
+        else:
+            found = batch.passing(partial(self.test, rt))
+        return cast("Places", found)
 
     def test(self, rt: Runtime, column: Column) -> list[Any]:
         assert isinstance(column, Documents)
         formula = self._formula
         rt.charge(column.size)
-        if not formula.choices and (found := self._by_column(rt, column)) is not None:
+        if self._has_columns and (found := self._by_column(rt, column)) is not None:
             return found
         return list(map(formula.admits, column.versions(rt)))
 
     def _by_column(self, rt: Runtime, documents: Documents) -> list[bool] | None:
-        """Return the results if each constraint is on a stored field of the top level."""
-        coll = rt.schema.collections[documents.coll]
         found = [True] * documents.size
         for one in self._formula.constraints:
-            (name, *deeper), is_array = one.path.parts, one.path.mva
-            if deeper or is_array or name == "ts" or is_derived(coll, one.path):
-                return None
-            if not str(name).isidentifier() or (type(one) is OneOf and one.patterns):
-                return None
-            if (values := documents.stored(rt, str(name))) is None:
+            if (values := documents.stored(rt, str(one.path.parts[0]))) is None:
                 return None
             if type(one) is OneOf and {list, dict}.isdisjoint(map(type, values)):
                 results = map(one.members.__contains__, map(member_key, values))

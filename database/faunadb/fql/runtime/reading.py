@@ -64,6 +64,10 @@ class WideBatch:
         """Return this batch with the `position` of each document's ID as that of its element."""
         raise NotImplementedError
 
+    def cached_rows(self) -> tuple[Any, Any]:
+        """Return the `CachedBlock` of its documents, and the row of each in the block's arrays."""
+        raise NotImplementedError
+
     def passing(self, test: Callable[[Any], list[Any]]) -> Any:
         """Return the places of the documents that pass a `test` of ordinary columns."""
         raise NotImplementedError

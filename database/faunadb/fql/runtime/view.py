@@ -9,6 +9,7 @@ Note: an `at` argument is a past timestamp in microseconds, from the FQL express
 None selects the query's own snapshot, including its buffered writes.
 """
 
+from array import array
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, Self
@@ -83,7 +84,16 @@ class CachedBlock(DocumentBlock, Protocol):
 
     start: int
 
+    @property
+    def last_id(self) -> int:
+        """The end of the range of IDs whose documents its arrays have."""
+        ...
+
     def id_array(self) -> Any: ...
+
+    def record_expiry(self, rows: Any) -> None:
+        """Let the query's result depend on the TTLs of the documents in some rows of its arrays."""
+        ...
 
     def array(self, name: str) -> Any:
         """Return a field, whose name is an identifier, as a `model.arrays.fields.FieldArray`."""
@@ -117,14 +127,22 @@ class DocumentLookup(Protocol):
         """Read documents as `View.get` does, and yield those that exist in short lists."""
         ...
 
-    def blocks(self, ids: Iterable[int], wanted: Callable[[], int]) -> Iterator[DocumentBlock]:
+    def blocks(self, ids: array[int], wanted: Callable[[], int]) -> Iterator[DocumentBlock]:
         """Yield the documents with `ids`, which come from an index at the same time."""
         ...
 
-    def read_run(self, block: Any, end: int, names: Iterable[str]) -> Run | None:
-        """Read the next documents of a block before `end` from one segment of the column cache.
+    def segment(self, doc_id: int, names: Iterable[str]) -> CachedBlock | None:
+        """Return the cached documents around an ID with the fields `names`, and record no read."""
+        ...
 
-        Return None if it lacks the fields `names`.
+    def earn(self, weight: int) -> None:
+        """Count work that the cache could have saved, in lookups, towards filling it."""
+        ...
+
+    def read_run(self, block: Any, count: int, names: Iterable[str]) -> Run | None:
+        """Read up to `count` further documents of a block from one segment of the column cache.
+
+        Return None if it lacks the fields `names`. The run can continue into later `blocks`.
         """
         ...
 
@@ -210,6 +228,10 @@ class IndexProbe(Protocol):
 
     def ids(self, terms: Sequence[Value | TermPattern]) -> Iterator[int]:
         """Yield the document ID of each entry with these leading terms, in no useful order."""
+        ...
+
+    def skip(self, terms: Sequence[Value], lower: Bound | None, upper: Bound | None) -> None:
+        """Count the entries of a lookup in the query's snapshot as read, without reading them."""
         ...
 
     def representatives(self) -> Iterator[int]:

@@ -13,6 +13,7 @@ from itertools import islice
 from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
 from faunadb.failures import FAILURES, Boundary
 from faunadb.fql.executor.arrays import batch  # noqa: F401 - a query would stall to import it
+from faunadb.fql.lookups import cached  # noqa: F401 - the same
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema

@@ -205,9 +205,17 @@ class Collection:
             is_match &= is_equal
         rows = is_match.nonzero()[0][:count]
         assert segment.ids[rows[:1]].tolist() == [first], "each live entry has a document"
-        if segment.expiries is not None and self._past is None:
-            self._record_expiry(int(segment.expiries[rows].min()))
+        self.record_expiries(segment, rows)
         return self._run(slot, rows)
+
+    def record_expiries(self, segment: segments.Segment, rows: Array) -> None:
+        if segment.expiries is not None and self._past is None:
+            self._record_expiry(int(segment.expiries[rows].min(initial=NEVER)))
+
+    def segment(self, doc_id: int, names: Iterable[str]) -> CachedBlock | None:
+        """See `CachedCollection.segment`."""
+        slot = self._slot_with(doc_id, names)
+        return slot and CachedBlock(self, slot, 0, len(slot.segment.ids))
 
     def _run(self, slot: Slot, rows: Array) -> Run:
         segment = slot.segment
@@ -448,6 +456,13 @@ class CachedBlock:
         self._collection.view.bytes_read += segment.stored_bytes if is_whole else int(sizes.sum())
         self._collection.count_served(count)
         self.read_count = end
+
+    @property
+    def last_id(self) -> int:
+        return self.slot.high
+
+    def record_expiry(self, rows: Array) -> None:
+        self._collection.record_expiries(self.slot.segment, rows)
 
     def id_array(self) -> Array:
         return self.slot.segment.ids

@@ -68,6 +68,9 @@ class _Batch(WideBatch):
     def positioned(self, position: Callable[[int], Any]) -> WideBatch:
         return _Batch(self._column, self._rows, position)
 
+    def cached_rows(self) -> tuple[Any, Any]:
+        return self._rows.block, self._rows.rows_at(range(self.size))
+
     def passing(self, test: Callable[[Any], list[Any]]) -> Any:
         decided = by_slices(self.size, lambda places: Column(test(self._rows.take(places))))
         return truth(decided).nonzero()[0]

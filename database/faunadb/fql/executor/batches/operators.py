@@ -154,7 +154,7 @@ class BlockScan(Operator):
 
     def _unread(self, wanted: int) -> RowBlock | None:
         block = self._block
-        if block is None or block.read_count == len(block):
+        if block is None or block.read_count >= len(block):
             self._wanted.count = wanted
             block = self._block = next(self._blocks, None)
         return block
@@ -233,12 +233,11 @@ class LookupScan(BlockScan):
         if run := self._matching(rt, block, wanted):
             position = _position_without_values
         else:
-            end = min(len(block), start + wanted)
-            if (run := scan.documents(rt).read_run(block, end, scan.column_names)) is None:
+            if (run := scan.documents(rt).read_run(block, wanted, scan.column_names)) is None:
                 return None
-            rt.charge((block.read_count - start) * COUNTED_ENTRY_STEPS)
             if type(scan) is IndexScan:
                 places = range(start, block.read_count)
+                rt.charge(len(places) * COUNTED_ENTRY_STEPS)
                 position = _position_by_id(Scanned(scan, block, places, self._at, self._author))
         cached, index, _, size_bytes = run
         rt.bytes_charged += size_bytes  # They take no work and no memory.
