@@ -51,6 +51,10 @@ class CachedCollection(Protocol):
         """Count the `total` weight of this read's lookups towards filling the cache."""
         ...
 
+    def expect(self, count: int) -> None:
+        """Let this read fill the cache at up to twice the cost of `count` lookups that follow."""
+        ...
+
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """Return the field `name` and the sizes of visible documents, or None if one is uncached.
 

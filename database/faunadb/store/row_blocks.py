@@ -185,7 +185,10 @@ class DocumentLookup:
     ) -> Iterator[DocumentBlock | LookupBlock]:
         start = 0
         count = min(wanted(), FIRST_BLOCK_ROWS)
-        self._is_large |= len(ids) >= CACHED_FROM_LOOKUPS and wanted() >= CACHED_FROM_LOOKUPS
+        if self._open_cached and wanted() >= len(ids) >= CACHED_FROM_LOOKUPS:
+            self._is_large = True
+            self._cached = self._cached or self._open_cached()
+            self._cached.expect(len(ids))
         while some := ids[start : start + count].tolist():
             count = min(2 * count, BLOCK_PAIRS_MAX)
             if self._open_cached and self._is_large:
@@ -199,12 +202,6 @@ class DocumentLookup:
         assert self._open_cached is not None
         self._cached = self._cached or self._open_cached()
         return self._cached.segment(doc_id, names)
-
-    def earn(self, weight: int) -> None:
-        """Count work that the cache could have saved towards filling it."""
-        self._found_weight += weight
-        if self._cached is not None and self._is_large:
-            self._cached.earn(self._found_weight)
 
     def cached_field(self, ids: Sequence[int], name: str) -> tuple[Column, list[int]] | None:
         """Return the result of `CachedCollection.find`, once the reader has shown to be large."""
@@ -265,7 +262,9 @@ class DocumentLookup:
         for block in self._live_blocks(self._prefixes(ids)):
             record = partial(self._record_part, block.keys)
             found = DocumentBlock(block, record, self._counter, self._decoder)
-            self.earn(weight_of(len(found), sum(found.sizes)))
+            self._found_weight += weight_of(len(found), sum(found.sizes))
+            if self._cached is not None and self._is_large:
+                self._cached.earn(self._found_weight)
             yield found
 
     def _prefixes(self, ids: Sequence[int]) -> list[bytes]:

@@ -49,7 +49,6 @@ lazy from faunadb.fql.lookups.cached import Matches
 
 PROVEN_LOOKUPS_MAX = 16  # For more, proving each could cost more than testing their documents.
 CACHED_FROM_ENTRIES = 200  # The column cache joins the race after this many entries of each plan.
-ENTRIES_PER_LOOKUP = 8  # Reading this many costs as much as finding a document by its ID.
 
 
 def is_plain(plan: Plan) -> bool:
@@ -188,7 +187,7 @@ class PlanOperators:
         new_scan = cache(self._collection_scan)
         new_rival = cache(lambda: _CacheRival(rt, reading, new_scan().documents(rt), [plan]))
 
-        def rest(done: array[int], is_covered: bool) -> Operator | None:  # noqa: FBT001
+        def rest(done: array[int], is_covered: bool) -> Operator | None:
             if len(done) < CACHED_FROM_ENTRIES:
                 return None
             lookup = new_scan().documents(rt)
@@ -406,7 +405,6 @@ def _blocks_in_id_order(
             raise Unusual  # `ById` sorts them in several passes.
     if documents is not None:  # The rest of the quota is read by ID.
         found += documents.ids(range(quota - scanned_count))
-    lookup.earn(len(found) // ENTRIES_PER_LOOKUP)
     rest = set(filter(last.__lt__, found)).difference(done)
     yield from lookup.blocks(array("q", sorted(rest)), wanted)
 

@@ -90,7 +90,7 @@ class Overtaken(Operator):
         if (batch := self._source.next(rt, wanted)) is not None:
             assert isinstance(batch.column, Scanned)
             self._ids.fromlist(batch.column.ids())
-            scan = batch.column.scan
+            (scan,) = batch.column.scans
             if (
                 rest := self._rest(self._ids, all(map(scan.covers, scan.column_names)))
             ) is not None:

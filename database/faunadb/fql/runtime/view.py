@@ -135,10 +135,6 @@ class DocumentLookup(Protocol):
         """Return the cached documents around an ID with the fields `names`, and record no read."""
         ...
 
-    def earn(self, weight: int) -> None:
-        """Count work that the cache could have saved, in lookups, towards filling it."""
-        ...
-
     def read_run(self, block: Any, count: int, names: Iterable[str]) -> Run | None:
         """Read up to `count` further documents of a block from one segment of the column cache.
 

@@ -81,6 +81,7 @@ class Collection:
         self._head = keys.collection_prefix(buffer.scope, coll.id)
         self._names: dict[str, None] = {}  # The fields that the query has used.
         self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
+        self._advance = 0  # The credit for lookups that it has yet to make.
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
         self._earned_for = 0
         self._unkept_bytes = 0  # of the segments that it has built without room for them
@@ -163,6 +164,21 @@ class Collection:
             table.credit = min(table.credit + earned, 2 * segments.ROWS_MAX)
             self._earned_for = total
 
+    def expect(self, count: int) -> None:
+        """See `CachedCollection.expect`."""
+        if count >= LARGE_ROWS:
+            self._create_table()
+            self._is_known = True
+        self._advance = 2 * SCANNED_PER_LOOKUP * count
+
+    def _draw_advance(self, table: Table, known: Slot | None) -> None:
+        """Give the table the credit for a missing segment or field, if this read has that much."""
+        is_missing = not (known and known.segment.fields.keys() >= self._names.keys())
+        lacking = (known.segment.weight if known else segments.ROWS_MAX) - table.credit
+        if is_missing and 0 < lacking <= self._advance:
+            table.credit += lacking
+            self._advance -= lacking
+
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """See `CachedCollection.find`."""
         wanted = np.array(ids)
@@ -229,6 +245,7 @@ class Collection:
             return None
         self._names.update(dict.fromkeys(names))
         known = table.slot_of(doc_id)
+        self._draw_advance(table, known)
         slot = known and self._found.get(known.low)
         if slot and doc_id <= slot.high and slot.segment.fields.keys() >= self._names.keys():
             return slot
