@@ -7,8 +7,11 @@ from typing import Any
 
 import pytest
 
+from faunadb.fql.executor import aggregates
 from faunadb.fql.executor.arrays import ordering
 from faunadb.fql.executor.batches import control
+from faunadb.fql.lookups import cached as matches
+from faunadb.fql.lookups import operators
 from faunadb.store import row_blocks
 from faunadb.store.columns import cache, reading, segments
 from support.effort import IS_SMALL
@@ -33,6 +36,11 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (ordering, "RANKED_VALUES_MAX", (2, 2048, 2048)),
         (row_blocks, "CACHED_FROM_LOOKUPS", (0, 3)),
         (row_blocks, "RUN_WEIGHT_MIN", (0, 0, 3)),
+        (row_blocks, "RUN_ROWS_MAX", (5, 1000)),
+        (operators, "CACHED_FROM_ENTRIES", (0, 0, 3)),
+        (matches, "ENTRIES_PER_SEGMENT", (0, 0, 1)),
+        (aggregates, "MANY_GROUPS", (0, 0, 3)),
+        (aggregates, "JOINED_ROWS", (20, 1000)),
     ):
         patch.setattr(module, name, rng.choice(sizes))
 

@@ -8,10 +8,10 @@ As in SQL, aggregates ignore null.
 
 from array import array
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import repeat
 from operator import gt, lt
-from typing import Any
+from typing import Any, cast
 
 from faunadb.fql.executor.groups import DistinctValues, Groups
 from faunadb.fql.executor.percentiles import RUN_VALUES, Sample
@@ -30,7 +30,9 @@ GROUP_STEPS = 8  # Creating and sorting one field of a group.
 # Python's `==` and `<` agree with the total order for two values of one of these types, unless they
 # are NaN or zeros of different sign.
 _ORDERED_TYPES = frozenset({int, Long, float, Time, Date})
-_RESULT_GROUPS = 128  # The groups whose results are built at a time.
+_RESULT_GROUPS = 512  # The groups whose results are built at a time.
+MANY_GROUPS = 24  # Even the first batch of a read can show this many.
+JOINED_ROWS = 256 * 1024
 _SUMMANDS = NUMBERS | {type(None)}
 Column = Sequence[Any]
 
@@ -216,9 +218,45 @@ def aggregate_all(rt: Runtime, kind: str, function: Any, batches: Iterable[Resul
     return accumulator.result(rt, 0)
 
 
+class GroupTable:
+    """The objects of groups, as `columns` by field. It creates each one on demand."""
+
+    def __init__(self, columns: dict[str, list[Any]]) -> None:
+        self.columns = columns
+
+    def __len__(self) -> int:
+        return len(self.columns["key"])
+
+    def __getitem__(self, place: int) -> dict[str, Any]:
+        return {name: values[place] for name, values in self.columns.items()}
+
+    def objects(self) -> list[dict[str, Any]]:
+        return list(map(self.__getitem__, range(len(self))))
+
+
+def _joined(rt: Runtime, batches: Iterable[Results], groups: Groups) -> Iterator[Results]:
+    """Join wide batches if there are many groups, so that each group is looked up less often."""
+    held: list[WideBatch] = []
+
+    def release() -> Iterator[WideBatch]:
+        whole = held[0].joined(rt, held[1:]) if len(held) > 1 else None
+        yield from held if whole is None else [whole]
+        held.clear()
+
+    for batch in batches:
+        is_due = isinstance(batch, WideBatch) and len(groups.keys) >= MANY_GROUPS
+        if (arrays := cast("WideBatch", batch).joined(rt, ()) if is_due else None) is not None:
+            held.append(arrays)
+        if arrays is None or sum(one.size for one in held) >= JOINED_ROWS:
+            yield from release()
+        if arrays is None:
+            yield batch
+    yield from release()
+
+
 def aggregate_groups(
     rt: Runtime, key: Any, aggregates: Sequence[Aggregate], batches: Iterable[Results]
-) -> list[dict[str, Any]]:
+) -> GroupTable:
     """Return an object for each group, sorted by key.
 
     A batch has the column of the function `key`, followed by one for each aggregate.
@@ -226,7 +264,7 @@ def aggregate_groups(
     groups = Groups(key, GROUP_STEPS * (1 + len(aggregates)))
     sizes = Count(key)
     accumulators = [_accumulator(kind, function) for _, kind, function in aggregates]
-    for batch in batches:
+    for batch in _joined(rt, batches, groups):
         if isinstance(batch, WideBatch):
             batch.aggregate(rt, groups, [sizes, *accumulators])
             continue
@@ -239,11 +277,13 @@ def aggregate_groups(
             accumulator.add(rt, numbers, values)
     names = "key", "count", *[name for name, _, _ in aggregates]
     order = groups.in_order(rt)
-    found: list[dict[str, Any]] = []
+    found: list[list[Any]] = [[] for _ in names]
     for start in range(0, len(order), _RESULT_GROUPS):
         some = order[start : start + _RESULT_GROUPS]
         rt.charge(len(some) * len(names))
         results = [map(one.result, repeat(rt), some) for one in (sizes, *accumulators)]
-        rows = zip(map(groups.keys.__getitem__, some), *results, strict=True)
-        found += map(dict, map(zip, repeat(names), rows))
-    return found
+        for column, values in zip(
+            found, [map(groups.keys.__getitem__, some), *results], strict=True
+        ):
+            column.extend(values)
+    return GroupTable(dict(zip(names, found, strict=True)))

@@ -4,7 +4,7 @@ Two keys belong to one group if they compare as equal, as 1 and 1.0 or 0 and -0.
 """
 
 from collections.abc import Callable, Sequence
-from itertools import filterfalse, repeat
+from itertools import count, filterfalse, repeat
 from math import isnan
 from operator import attrgetter, length_hint
 from typing import Any
@@ -25,7 +25,7 @@ from faunadb.fql.runtime.values import Doc, EventSource, SetValue
 from faunadb.model.values import Date, Long, Time
 
 _PLAIN_KEYS = frozenset({str, int, type(None)})  # These never equal each other in Python.
-# For keys of one of these types, a value that is equal only for keys of the same group.
+# For keys of one of these types, a value that is equal only within a group, and sorts as they do.
 _IDENTITIES: dict[type, Callable[[Any], Any]] = {
     bool: bool, Time: attrgetter("_key"), Date: attrgetter("_key"),
     Doc: lambda doc: (doc.coll, doc.id, doc.name or ""),
@@ -62,15 +62,12 @@ class Groups:
             else:
                 identities = list(zip(repeat(kind), map(_IDENTITIES[kind], keys)))
         known = self._numbers
-        numbers = list(map(known.get, identities, repeat(-1)))
-        if -1 in numbers:
-            count_before = len(known)
-            for place in [place for place, number in enumerate(numbers) if number < 0]:
-                numbers[place] = number = known.setdefault(identities[place], len(known))
-                if number == len(self.keys):
-                    self.keys.append(keys[place])
-            rt.charge(self._group_steps * (len(known) - count_before))
-        return numbers
+        if new := dict.fromkeys(filterfalse(known.__contains__, identities)):
+            first_keys = dict(zip(reversed(identities), reversed(keys), strict=True))
+            self.keys += map(first_keys.__getitem__, new)
+            known.update(zip(new, count(len(known))))
+            rt.charge(self._group_steps * len(new))
+        return list(map(known.__getitem__, identities))
 
     def _identity(self, rt: Runtime, key: Any) -> Any:
         """Return a hashable value that is equal only for keys of the same group."""
@@ -90,7 +87,10 @@ class Groups:
     def in_order(self, rt: Runtime) -> list[int]:
         """Return the numbers of the groups, sorted by their keys."""
         ranks = self.keys
-        if set(map(type, ranks)) != {int}:
+        kinds = set(map(type, ranks))
+        if len(kinds) == 1 and kinds <= _IDENTITIES.keys():
+            ranks = [identity for _, identity in self._numbers]
+        elif kinds != {int}:
             ranks = []
             for key in self.keys:
                 rt.charge(1)

@@ -28,7 +28,7 @@ from operator import length_hint
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor.aggregates import Results, aggregate_groups
+from faunadb.fql.executor.aggregates import GroupTable, Results, aggregate_groups
 from faunadb.fql.executor.batches import control
 from faunadb.fql.executor.batches.control import batched
 from faunadb.fql.executor.batches.filters import Where, authorized
@@ -40,6 +40,7 @@ from faunadb.fql.executor.batches.operators import (
     Drop,
     Map,
     Numbered,
+    Objects,
     Observed,
     Rows,
     batches_of,
@@ -686,12 +687,25 @@ class GroupSet(SetValue):
     backward: bool = False
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        return ArraySet(self._groups(rt)).elements(rt, after)
+
+    def operator(self, rt: Runtime, after: Any, demand: Demand) -> Operator | None:  # noqa: ARG002
+        groups = self._groups(rt)
+        elements = ArraySet(groups).elements(rt, after)
+        is_large = type(groups) is GroupTable and len(groups) > control.BATCH_ROWS
+        if is_large and after is None and rt.view.has_cache:
+            return Objects(groups.columns, elements)
+        return Rows(elements)
+
+    def _groups(self, rt: Runtime) -> Any:
         report = Report(self.tag, self.key, self.aggregates, self.at)
         scan = partial(batched, rt, self._scan, rt, report)
         groups = rt.planner.aggregated(rt, self.source, report, scan)
-        return ArraySet(groups[::-1] if self.backward else groups).elements(rt, after)
+        if self.backward and type(groups) is GroupTable:
+            return GroupTable({name: values[::-1] for name, values in groups.columns.items()})
+        return groups[::-1] if self.backward else groups
 
-    def _scan(self, rt: Runtime, report: Report) -> list[dict[str, Any]]:
+    def _scan(self, rt: Runtime, report: Report) -> GroupTable:
         found = _evaluated(rt, self.source, report.functions, self.at)
         return aggregate_groups(rt, self.key, self.aggregates, map(_results, found))
 

@@ -209,7 +209,7 @@ def _grouped(
     ]
     results = []
     for one, parts in zip(sets, zip(*columns, strict=True), strict=True):
-        found = aggregate_groups(rt, one.key, one.aggregates, [parts]) if parts[0] else []
+        found = aggregate_groups(rt, one.key, one.aggregates, [parts]).objects() if parts[0] else []
         results.append(parts[0] and (found[::-1] if one.backward else found)[:count])
     return _groups_of(results)
 

@@ -108,6 +108,13 @@ class WideBatch:
         """Yield the only result in lists, without most values that repeat an earlier one."""
         raise NotImplementedError
 
+    def joined(self, rt: Runtime, later: Sequence[WideBatch]) -> WideBatch | None:
+        """Return the results of this batch and of `later` ones as plain arrays, if they allow that.
+
+        The new batch keeps no segment in memory, and can only be joined and aggregated.
+        """
+        raise NotImplementedError
+
     def aggregate(self, rt: Runtime, groups: Any, accumulators: Sequence[Any]) -> None:
         """Add a result to each accumulator. With `groups`, the first counts the keys."""
         raise NotImplementedError

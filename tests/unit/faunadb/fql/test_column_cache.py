@@ -5,12 +5,14 @@ import random
 import struct
 from base64 import b64encode
 from collections import Counter
+from contextlib import contextmanager
 
 import pytest
 
+from faunadb.fql.executor.aggregates import GroupTable
 from faunadb.fql.executor.arrays import kernels
 from faunadb.store.columns.cache import ColumnCache
-from faunadb.store.row_blocks import FIRST_BLOCK_ROWS
+from faunadb.store.row_blocks import FIRST_BLOCK_ROWS, EntryBlock
 from support.effort import by_effort, seeds
 from support.fql import batch_data
 from support.fql.batch_modes import assert_same_as_plain, counted_calls
@@ -76,7 +78,13 @@ GRAMMAR = {
     "set": ["T.all()", "T.where(d => <bool>)", "T.where(d => <bool>)",
             "T.all({from: 9, to: 47})", "T.byB(true)", "T.where(.b == true)", "T.byK(1)",
             "T.where(d => d.k == 1 && <bool>)", "T.byK(1).reverse()", "T.byTag(1)",
-            'T.byS("a", 1)', "T.byR(U(2))", "T.where(.r == U(1))", "T.byM(1)"],
+            'T.byS("a", 1)', "T.byR(U(2))", "T.where(.r == U(1))", "T.byM(1)",
+            *["T.where(d => <indexed>)", "T.where(d => <indexed> && <bool>)"] * 2,
+            "T.where(d => <bool> && <indexed>)"],
+    "indexed": ["(d.k == 1 && d.i <comparison> <constant>)", "(d.k == 2 && d.f >= <constant>)",
+                "(d.k == 1 && d.m < <constant>)", 'd.s == "a"', "[1, 2].includes(d.k)",
+                f'(d.r == U(2) && d.t <comparison> Time("{TIMES[4]}"))',
+                '(d.r == U(1) && d.day >= Date("2024-02-29"))', '(d.k == 1 && d.s > "a")'],
     "aggregate": [
         "Set.sum(d => <number>)", "Set.average(d => <number>)", "Set.min(d => <value>)",
         "Set.max(d => <value>)", "Set.count(d => <value>)", "Set.countDistinct(d => <value>)",
@@ -88,6 +96,9 @@ GRAMMAR = {
         "<set>.min(d => <value>)", "<set>.max(d => <number>)",
         "<set>.percentile(0.9, d => <number>)",
         *["<set>.groupBy(d => <value>, {x: <aggregate>, y: <aggregate>}).toArray()"] * 4,
+        "<set>.groupBy(d => <value>, {x: <aggregate>}).order(desc(.x), .count).take(4).toArray()",
+        "<set>.groupBy(d => <value>).where(.count > 1).map(.key).reverse().pageSize(3)",
+        "<set>.groupBy(d => <value>, {x: Set.sum(d => <number>)}).sum(.x)",
         "<set>.map(d => <value>).distinct().toArray()",
         "<set>.order(<key>).take(3).map(.id).toArray()",
         "<set>.order(<key>, <key>).take(7).map(.id).toArray()", "<set>.map(.id).take(20).toArray()",
@@ -99,6 +110,8 @@ SCHEMA = """
 Collection.create({name: "U"})
 Collection.create({name: "T", history_days: 1, indexes: {byB: {terms: [{field: "b"}]},
     byS: {terms: [{field: "s"}, {field: "k"}]}, byR: {terms: [{field: "r"}]},
+    byT: {terms: [{field: "r"}], values: [{field: "t"}]},
+    byF: {terms: [{field: "k"}], values: [{field: "f"}]},
     byM: {terms: [{field: "m"}]},
     byK: {terms: [{field: "k"}], values: [{field: "i", order: "desc"}]},
     byTag: {terms: [{field: "k"}], values: [{field: "tags", mva: true}]}},
@@ -106,6 +119,9 @@ Collection.create({name: "T", history_days: 1, indexes: {byB: {terms: [{field: "
 Role.create({name: "some", privileges: [
   {resource: "T", actions: {read: "d => d.i > 0 || d.s.length == 2", history_read: true}},
   {resource: "U", actions: {read: "u => u.n != 2"}}]})
+Role.create({name: "own", membership: [{resource: "U"}], privileges: [
+  {resource: "T", actions: {read: "d => d.r == Query.identity()!", history_read: true}},
+  {resource: "U", actions: {read: true}}]})
 Role.create({name: "tenant", privileges: [
   {resource: "T", actions: {read: "d => d.k == 1 && d.i != 7", history_read: true}},
   {resource: "U", actions: {read: true}}]})
@@ -175,7 +191,7 @@ def compare_reports(seed, mode, count):
             for _ in range(rng.choice([0, 0, 1, 4])):
                 database.write()
                 times.append(batch_data.time_of(store))
-            who = rng.choice(["server", "server", "@role/some", "@role/tenant"])
+            who = rng.choice(["server", "server", "@role/some", "@role/tenant", "@doc/U/2"])
             statuses[assert_same_as_plain(store, text, who)[0].http_status] += 1
     assert statuses[200] > count // 2
     return store.world.columns
@@ -320,6 +336,79 @@ def test_report_that_skips_entries_depends_on_them_and_on_its_own_documents(sale
     assert expected.valid_before == effects.valid_before is not None
     assert expected.reads.points == effects.reads.points
     assert merged(expected.reads.ranges) == merged(effects.reads.ranges)
+
+
+@pytest.fixture
+def tenants(sales):
+    """The shops as tenants, with indexes that have values or further terms. Shop 2 is small."""
+    sales.data("""T.definition.update({indexes: {byShop: null,
+        newest: {terms: [{field: "shop"}], values: [{field: "at", order: "desc"}]}}}).name""")
+    while sales.build_step():
+        pass
+    sales.data("""[1, 2].forEach(shop => Role.create({name: "shop#{shop}",
+        privileges: [{resource: "T", actions: {read: "d => d.shop == #{shop}"}}]}))""")
+    sales.data("Set.sequence(0, 20).forEach(n => T(n * 100)!.update({shop: 2}))")
+    sales.data('T(2001)!.update({ttl: Time.now().add(1000, "seconds")}).id')
+    for _ in range(2):
+        sales.data("T.where(.shop + .units > .price || .city == null || .at == null).count()")
+    return sales
+
+
+@pytest.mark.sampled(2)
+@pytest.mark.parametrize(
+    ("text", "who"),
+    [
+        ("T.all().sum(.units)", "@role/shop1"),
+        ("T.where(.shop == 1).sum(.units)", "server"),
+        ("T.all().count()", "@role/shop1"),
+        ("T.where(.units > 2).count()", "@role/shop1"),
+        ('T.where(.at >= Time.epoch(301000, "seconds")).sum(.units)', "@role/shop1"),
+    ],
+)
+def test_large_lookup_skips_most_entries_and_still_depends_on_them(tenants, text, who):
+    with counted_entries() as counts:
+        found, effects = evaluate(tenants, text, who)
+    EngineStore.cache_mode = ""
+    plain, expected = evaluate(tenants, text, who)
+
+    assert plain.data == found.data
+    assert counts["entries"] < 1500 / 2
+    assert expected.valid_before == effects.valid_before is not None
+    ranges = merged(effects.reads.ranges)
+    entries = [one for one in expected.reads.ranges if one[0].startswith(ranges[-1][0][:2])]
+    assert ranges == merged([*effects.reads.ranges, *entries])
+
+
+def test_small_tenant_reads_no_segment(tenants):
+    columns = tenants.world.columns
+    tenants.data("T(1)!.update({units: 5}).id")
+    before = columns.served_total, columns.decoded_total
+
+    assert 20 == tenants.data("T.all().groupBy(.id).count()", "@role/shop2")
+
+    assert before == (columns.served_total, columns.decoded_total)
+
+
+def test_many_groups_become_objects_only_if_they_are_returned(sales, monkeypatch):
+    text = "T.all().groupBy(.at, {sum: Set.sum(.price)}).order(desc(.sum)).take(2).toArray()"
+    expected, _ = assert_same_as_plain(sales, text)
+    monkeypatch.delattr(GroupTable, "__getitem__")
+
+    assert expected.data == evaluate(sales, text)[0].data
+
+
+@contextmanager
+def counted_entries():
+    counts = Counter()
+    read = EntryBlock.read
+
+    def counted(block, end):
+        counts["entries"] += end - block.read_count
+        read(block, end)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(EntryBlock, "read", counted)
+        yield counts
 
 
 def merged(ranges):

@@ -9,8 +9,19 @@ import numpy as np
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.arrays import aggregation, ordering
-from faunadb.fql.executor.arrays.columns import Wide, by_slices, charge, distinct, slices, truth
-from faunadb.fql.executor.arrays.documents import Rows
+from faunadb.fql.executor.arrays.columns import (
+    Composite,
+    Typed,
+    Wide,
+    by_slices,
+    charge,
+    coded,
+    distinct,
+    joined_columns,
+    slices,
+    truth,
+)
+from faunadb.fql.executor.arrays.documents import Ids, Rows
 from faunadb.fql.executor.arrays.expressions import called
 from faunadb.fql.executor.batches.calls import Memo, as_callback, mapped
 from faunadb.fql.executor.batches.documents import is_costly, readable
@@ -44,13 +55,28 @@ def gathered(
     return _Batch(rows, rows, int)
 
 
+def objects(rt: Runtime, columns: dict[str, list[Any]]) -> WideBatch:
+    """Return the objects with these fields, at the positions from 1."""
+    rows = np.arange(len(next(iter(columns.values()))))
+    parts = []
+    for values in columns.values():
+        rt.charge(len(values) >> 3)
+        part = coded(values, rows)
+        parts.append(Typed(array) if (array := part.scalars()) else part)
+    return _Batch(Composite(parts, list(columns)), Ids(rows + 1), int)
+
+
 class _Batch(WideBatch):
-    """The elements `column`, each at the `position` of the ID of its document in `rows`."""
+    """The elements `column`, each at the `position` of its ID in `rows`."""
 
     __slots__ = ("_column", "_position", "_results", "_rows")
 
     def __init__(
-        self, column: Wide, rows: Rows, position: Callable[[int], Any], results: Sequence[Wide] = ()
+        self,
+        column: Wide,
+        rows: Rows | Ids,
+        position: Callable[[int], Any],
+        results: Sequence[Wide] = (),
     ) -> None:
         self._column = column
         self._rows = rows
@@ -69,6 +95,7 @@ class _Batch(WideBatch):
         return _Batch(self._column, self._rows, position)
 
     def cached_rows(self) -> tuple[Any, Any]:
+        assert type(self._rows) is Rows
         return self._rows.block, self._rows.rows_at(range(self.size))
 
     def passing(self, test: Callable[[Any], list[Any]]) -> Any:
@@ -77,7 +104,7 @@ class _Batch(WideBatch):
 
     def narrow(self, places: Any) -> Batch:
         own = places if type(places) is list else places.tolist()
-        ids = self._rows.block.id_array()[self._rows.rows_at(own)].tolist()
+        ids = self._rows.ids_at(own)
         position = self._position
         return Batch(self._column.take(own), lambda place: position(ids[place]))
 
@@ -87,6 +114,7 @@ class _Batch(WideBatch):
 
     def readable(self, rt: Runtime, scan: Any, memo: Memo) -> Any:
         rows = self._rows
+        assert type(rows) is Rows
         grant = current_read_grant(rt, scan.reader, scan.coll, scan.at)
         if grant is not None and not any(is_costly(rt, code) for code in grant.predicates):
             with suppress(QueryError, NeedsRows):  # A predicate that fails denies only its row.
@@ -121,6 +149,12 @@ class _Batch(WideBatch):
         charge(rt, self.size)
         for places in slices(distinct(column.keys()).rows):
             yield column.take(places).values()
+
+    def joined(self, rt: Runtime, later: Sequence[Any]) -> WideBatch | None:
+        batches = [self, *later]
+        charge(rt, sum(one.size for one in batches))
+        results = joined_columns([one._results for one in batches])  # noqa: SLF001
+        return _Batch(results[0], Ids(np.arange(0)), int, results) if results else None
 
     def aggregate(self, rt: Runtime, groups: Any, accumulators: Sequence[Any]) -> None:
         aggregation.aggregate(rt, groups, accumulators, self._results)

@@ -5,9 +5,9 @@ A wide column creates FQL values only for the few rows that `take` asks for. Col
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
-from itertools import count, repeat
+from itertools import count, repeat, takewhile
 from types import NoneType
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, cast
 
 import numpy as np
 
@@ -50,6 +50,12 @@ class Wide:
     def equal_to(self, text: str) -> Mask | None:  # noqa: ARG002
         """Return whether each value is that string, or None if that takes more than a look."""
         return None
+
+    def joined(self, later: Sequence[Wide]) -> Wide | None:
+        """Return these rows followed by those of `later`, or None if that takes their values."""
+        arrays = [found for part in (self, *later) if (found := part.scalars())]
+        array = combined(arrays, np.concatenate) if len(arrays) > len(later) else None
+        return Typed(array) if array and array.kind in _SCALAR_KINDS else None
 
     def keys(self) -> list[Array]:
         """Return arrays of integers that are all equal only for rows with identical values."""
@@ -211,6 +217,18 @@ class Composite(Wide):
     def nulls(self) -> Mask | None:
         return np.zeros(self.size, bool)
 
+    def joined(self, later: Sequence[Wide]) -> Wide | None:
+        shape = self.names, len(self.parts)
+        alike = [
+            one for one in later if type(one) is Composite and (one.names, len(one.parts)) == shape
+        ]
+        parts = (
+            joined_columns([one.parts for one in (self, *alike)])
+            if len(alike) == len(later)
+            else None
+        )
+        return Composite(parts, self.names) if parts else None
+
     def keys(self) -> list[Array]:
         return [key for part in self.parts for key in part.keys()]  # noqa: SIM118 - not a dict
 
@@ -220,6 +238,13 @@ class Composite(Wide):
             return None
         kinds, keys = zip(*found, strict=True)
         return (kinds, self.names and tuple(self.names)), list(zip(*keys, strict=True))
+
+
+def joined_columns(batches: Sequence[Sequence[Wide]]) -> list[Wide] | None:
+    """Return each column with its rows from all batches, or None if one cannot be joined."""
+    columns = zip(*batches, strict=True)
+    found = list(takewhile(bool, (first.joined(later) for first, *later in columns)))
+    return cast("list[Wide]", found) if len(found) == len(batches[0]) else None
 
 
 def as_index(places: Places | Array) -> Array:

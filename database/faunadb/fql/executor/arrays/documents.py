@@ -1,6 +1,6 @@
 """The documents of a cached block as a wide column, and their fields."""
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 import numpy as np
@@ -16,7 +16,7 @@ from faunadb.fql.runtime.values import Id
 from faunadb.fql.runtime.view import CachedBlock
 from faunadb.model.arrays.fields import VALUE_BYTES_MAX, Omitted, Pooled
 from faunadb.model.arrays.packed import Packed
-from faunadb.model.arrays.scalars import Array, Index, Mask, Scalars
+from faunadb.model.arrays.scalars import Array, Index, Mask, Scalars, combined
 from faunadb.model.value_codec import encode_value
 from faunadb.model.values import Ref, Value
 
@@ -41,6 +41,10 @@ class Rows(Wide):
         if isinstance(self.index, slice):
             return as_index(places) + self.index.start if self.index.start else as_index(places)
         return self.index.take(as_index(places))
+
+    def ids_at(self, places: Places) -> list[int]:
+        found: list[int] = self.block.id_array()[self.rows_at(places)].tolist()
+        return found
 
     def select(self, index: Array) -> Rows:
         return Rows(self.scan, self.block, self.rows_at(index), self.at, self.author)
@@ -74,6 +78,9 @@ class Origin:
         self.context = rt.context
         self._at = at
 
+    def is_like(self, other: Origin) -> bool:
+        return self.context is other.context and self._at is other._at
+
     def converted(self, stored: list[Value]) -> Column:
         return self.rt.run_as(self.context, converted, self.rt, stored, self._at)
 
@@ -87,11 +94,15 @@ class Ids(Wide):
         self.array = array
         self.size = len(array)
 
-    def select(self, index: Array) -> Wide:
+    def ids_at(self, places: Places) -> list[int]:
+        found: list[int] = self.array[as_index(places)].tolist()
+        return found
+
+    def select(self, index: Array) -> Ids:
         return Ids(self.array[index])
 
     def take(self, places: Places) -> Column:
-        return Column(list(map(Id, self.array[as_index(places)].tolist())), {Id})
+        return Column(list(map(Id, self.ids_at(places))), {Id})
 
     def nulls(self) -> Mask | None:
         return np.zeros(self.size, bool)
@@ -109,6 +120,18 @@ class _References(Typed):
 
     def take(self, places: Places) -> Column:
         return self._origin.converted(super().take(places).values())
+
+    def joined(self, later: Sequence[Wide]) -> Wide | None:
+        origin = self._origin
+        arrays = [
+            one.array
+            for one in later
+            if type(one) is _References and one._origin.is_like(origin)  # noqa: SLF001
+        ]
+        array = (
+            combined([self.array, *arrays], np.concatenate) if len(arrays) == len(later) else None
+        )
+        return array and _References(origin, array)
 
     def nulls(self) -> Mask | None:
         return None  # A document that is missing counts as null.

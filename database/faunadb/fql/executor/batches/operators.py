@@ -23,7 +23,7 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.values import SetValue
 from faunadb.fql.runtime.view import CachedBlock, DocumentRows, IndexRows, RowBlock, Run
 from faunadb.model.schema import IndexDefinition
-lazy from faunadb.fql.executor.arrays.batch import gathered, scanned
+lazy from faunadb.fql.executor.arrays.batch import gathered, objects, scanned
 
 ALL = sys.maxsize  # The number of elements that a consumer of the whole set wants.
 _UNCOUNTED = repeat(None)
@@ -304,6 +304,29 @@ class AtIds(Operator):
     def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
         batch = self._source.next_wide(rt, wanted)
         return batch and batch.positioned(int)
+
+
+class Objects(Operator):
+    """The objects with the fields `columns`, as one wide batch or else as their `elements`."""
+
+    __slots__ = ("_columns", "_rows")
+    may_be_wide = True
+
+    def __init__(self, columns: dict[str, list[Any]], elements: Iterator[tuple[Any, Any]]) -> None:
+        self._columns = columns  # It is empty once the read has begun.
+        self._rows = Rows(elements)
+
+    def next(self, rt: Runtime, wanted: int) -> Batch | None:
+        self._columns = {}
+        return self._rows.next(rt, wanted)
+
+    def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
+        columns = self._columns
+        if not columns or wanted < max(map(len, columns.values())):
+            return None
+        self._columns = {}
+        self._rows = Rows(iter(()))
+        return objects(rt, columns)
 
 
 class Map(Operator):
