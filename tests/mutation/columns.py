@@ -6,6 +6,7 @@ READS = "tests/unit/faunadb/node/state/test_column_reads.py"
 CACHE = "tests/unit/faunadb/store/columns/test_cache.py"
 REPORTS = "tests/unit/faunadb/fql/test_column_cache.py"
 SIZES = "tests/unit/faunadb/store/columns/test_array_sizes.py"
+BOUNDS = "tests/unit/faunadb/store/columns/test_vector_bounds.py"
 PAUSED = f"{READS}::test_paused_reports_see_their_own_times_whatever_happens_to_their_table[0]"
 
 MUTATIONS = (
@@ -68,15 +69,29 @@ MUTATIONS = (
     Mutation(
         name="matrix of vectors has room for the nulls",
         file="model/arrays/vectors.py",
-        old="np.empty((len(lengths), dimensions), np.float32)",
-        new="np.zeros((len(values), dimensions), np.float32)",
+        old="np.empty((len(lengths), HEADER_BYTES + dimensions), np.int8)",
+        new="np.zeros((len(values), HEADER_BYTES + dimensions), np.int8)",
         test=f"{SIZES}::test_memory_follows_the_vectors_that_exist_through_any_writes",
+    ),
+    Mutation(
+        name="estimate of a similarity ignores the error of its codes",
+        file="model/arrays/vectors.py",
+        old="products * scales, errors + ",
+        new="products * scales, 0 * errors + ",
+        test=f"{REPORTS}::test_vector_search_matches_the_plain_evaluator",
+    ),
+    Mutation(
+        name="exact similarity trusts a sum that is almost a tie",
+        file="model/arrays/vectors.py",
+        old="        sums[row] = math.fsum(terms[row].tolist())\n",
+        new="        pass\n",
+        test=f"{BOUNDS}::test_sum_that_is_almost_a_tie_is_rounded_correctly",
     ),
     Mutation(
         name="column cache allocates before it checks the size",
         file="store/columns/segments.py",
-        old="            self._reserve(self._allocated_bytes)\n",
-        new="            pass\n",
+        old="                self._reserve(self._packed_bytes)\n",
+        new="                pass\n",
         test=f"{SIZES}::test_array_that_exceeds_the_limit_is_never_allocated",
     ),
 )

@@ -51,13 +51,14 @@ from faunadb.fql.runtime.documents import computed_field_code, computed_field_na
 from faunadb.fql.runtime.interfaces import BatchBody
 from faunadb.fql.runtime.operators import at_time, unary
 from faunadb.fql.runtime.program import Uses, uses_of
-from faunadb.fql.runtime.registry import METHODS, Method
+from faunadb.fql.runtime.registry import METHODS, STATICS, Method
 from faunadb.fql.runtime.stack_traces import NULL_IF_EMPTY, NULL_IF_NO_ELEMENT
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.subscripts import specialized
 from faunadb.fql.runtime.values import BoundMethod, Collection, Doc, Id, Lambda, LambdaCode
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.simple import THIS, placeholder_name
+lazy from faunadb.fql.executor.arrays.similarity import scored
 
 NULL_MEMBERS = ("id", "coll", "exists", "toString", "name")  # A missing document may have these.
 _NOT_KNOWN = sentinel("_NOT_KNOWN")
@@ -569,6 +570,9 @@ def _call_builtin(
     if method is METHODS[list]["map"] and len(arguments) == 1 and subqueries.take_one(arguments[0]):
         return _map_arrays(rt, this, arguments[0], frame.inner_memo(id(link)))
     if (found := subqueries.call_method(rt, method, this, arguments)) is not None:
+        return found
+    is_scored = method is STATICS["Math"]["similarity"] and rt.view.has_cache
+    if is_scored and (found := scored(rt, arguments)) is not None:
         return found
     if type(method) is Method:
         return call_method(rt, method, this, arguments)

@@ -16,7 +16,7 @@ from faunadb.model.arrays.scalars import (
     narrowed,
     scalars_of,
 )
-from faunadb.model.arrays.vectors import Reserve, matrix_of
+from faunadb.model.arrays.vectors import HEADER_BYTES, matrix_of
 from faunadb.model.field_types import CheckTime
 from faunadb.model.value_codec import NULL, decode_value, encode_value
 from faunadb.model.values import Value
@@ -48,7 +48,7 @@ class Pooled(msgspec.Struct, frozen=True, eq=False, gc=False):
 class Omitted(msgspec.Struct, frozen=True, eq=False, gc=False):
     """Large values that are not kept. None is a reference.
 
-    `matrix` is set for embeddings, and has a row for each value that is not null.
+    `matrix` is set for embeddings, and has a row of codes for each value that is not null.
     """
 
     nulls: Mask
@@ -66,12 +66,12 @@ class Omitted(msgspec.Struct, frozen=True, eq=False, gc=False):
 FieldArray = Scalars | Pooled | Omitted
 
 
-def field_array(values: Packed, check_time: CheckTime, reserve: Reserve) -> FieldArray:
+def field_array(values: Packed, check_time: CheckTime) -> FieldArray:
     """Return the form that suits the values of a field."""
     if (scalars := _scalars(values, check_time)) is not None:
         return scalars
     first_bytes = values.first_bytes()
-    matrix = matrix_of(values, check_time, reserve)
+    matrix = matrix_of(values, check_time)
     is_large = len(values.buffer) > VALUE_BYTES_MAX * len(values)
     if matrix is not None or (is_large and _EXTENSION not in first_bytes):
         return Omitted(first_bytes == NULL[0], matrix)
@@ -131,7 +131,7 @@ def has_values(array: FieldArray, rows: Array, encoded: bytes) -> bool:
 
 
 def updated(
-    old: FieldArray, new: Packed, splice: Combine, check_time: CheckTime, reserve: Reserve
+    old: FieldArray, new: Packed, splice: Combine, check_time: CheckTime
 ) -> FieldArray | None:
     """Return the rows that `splice` takes from `old` and `new`, or None if the form changes."""
     match old:
@@ -145,14 +145,15 @@ def updated(
     nulls = splice([old.nulls, new_nulls])
     if old.matrix is None:
         return None if _EXTENSION in first_bytes else Omitted(nulls, None)
-    if (added := matrix_of(new, check_time, reserve, old.matrix.shape[1])) is None:
+    dimensions = old.matrix.shape[1] - HEADER_BYTES
+    if (added := matrix_of(new, check_time, dimensions)) is None:
         return None
     count = len(old.matrix)
     rows = splice([old.matrix_rows(), count + Omitted(new_nulls, added).matrix_rows()])[~nulls]
-    return Omitted(nulls, _spliced_matrix(old.matrix, added, rows, reserve))
+    return Omitted(nulls, _spliced_matrix(old.matrix, added, rows))
 
 
-def _spliced_matrix(old: Array, added: Array, rows: Array, reserve: Reserve) -> Array:
+def _spliced_matrix(old: Array, added: Array, rows: Array) -> Array:
     """Return the `rows` of `old` followed by `added`, which has them in order, with one copy."""
     is_added = rows >= len(old)
     if is_added.all():
@@ -160,7 +161,6 @@ def _spliced_matrix(old: Array, added: Array, rows: Array, reserve: Reserve) -> 
     is_in_place = len(rows) == len(old) and (is_added | (rows == np.arange(len(old)))).all()
     if is_in_place and np.array_equal(old[is_added], added):
         return old
-    reserve(len(rows) * old[0].nbytes)
     matrix = old.take(rows, axis=0, mode="clip")
     matrix[is_added] = added
     return matrix

@@ -34,11 +34,11 @@ class Packed(msgspec.Struct, frozen=True, eq=False, gc=False):
         starts, ends = self.offsets[places].tolist(), self.offsets[1:][places].tolist()
         return list(map(self.buffer.__getitem__, map(slice, starts, ends)))
 
-    def chunks(self) -> Iterator[range]:
-        """Divide the places into runs of about `CHUNK_BYTES`, or of one larger value."""
+    def chunks(self, size_bytes: int = CHUNK_BYTES) -> Iterator[range]:
+        """Divide the places into runs of about `size_bytes`, or of one larger value."""
         start = 0
         while start < len(self):
-            limit = self.offsets.dtype.type(self.offsets[start] + CHUNK_BYTES)
+            limit = self.offsets.dtype.type(self.offsets[start] + size_bytes)
             end = max(start + 1, int(self.offsets.searchsorted(limit, "right")) - 1)
             yield range(start, end := min(end, start + CHUNK_BYTES // 8))
             start = end

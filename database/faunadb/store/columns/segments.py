@@ -1,7 +1,7 @@
 """Segments: some fields of all documents in a range of IDs, as they are at one time."""
 
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 import numpy as np
@@ -9,7 +9,6 @@ import numpy as np
 from faunadb.model.arrays.fields import FieldArray, field_array, has_values, updated
 from faunadb.model.arrays.packed import Packer
 from faunadb.model.arrays.scalars import Array, narrowed
-from faunadb.model.arrays.vectors import Reserve
 from faunadb.model.field_types import CheckTime
 from faunadb.model.values import LONG_MAX
 from faunadb.store.cache_ports import weight_of
@@ -56,16 +55,14 @@ class Segment(msgspec.Struct, frozen=True, eq=False, gc=False):
 class Rows:
     """Documents from the store with ascending IDs, and the fields of `decoder`.
 
-    Building the arrays may take `BYTES_MAX` and twice the size of the documents. It can need more
-    for vectors of small integers, and for the values that migrations add. `reserve` then gets the
-    total before each allocation, and raises an exception if there is no room.
+    The encoded fields may take `BYTES_MAX` and twice the size of the documents. They can need more
+    for the values that migrations add. `reserve` then gets their bytes before each allocation, and
+    raises an exception if there is no room.
     """
 
-    def __init__(self, decoder: FieldDecoder, reserve: Reserve) -> None:
+    def __init__(self, decoder: FieldDecoder, reserve: Callable[[int], None]) -> None:
         self._decoder = decoder
         self._reserve = reserve
-        self._allocated_bytes = 0
-        self._patched_bytes = 0  # of the documents of the segment that these rows update
         self._packed_bytes = 0
         self._packers = {name: Packer() for name in decoder.names}
         self.ids = array("q")
@@ -82,9 +79,9 @@ class Rows:
         self.stored_bytes += sum(sizes)
         if self._packers:
             columns = self._decoder.encoded_columns(block)
-            size_bytes = sum([sum(map(len, column)) for column in columns])
-            self._allocate(size_bytes)
-            self._packed_bytes += size_bytes
+            self._packed_bytes += sum([sum(map(len, column)) for column in columns])
+            if self._packed_bytes > BYTES_MAX + 2 * self.stored_bytes:
+                self._reserve(self._packed_bytes)
             for packer, column in zip(self._packers.values(), columns, strict=True):
                 packer.add(column)
         if block.has_ttl:
@@ -93,15 +90,9 @@ class Rows:
             self._expiries.fromlist([min(one or NEVER, NEVER) for one in expiries])
         self.ids.fromlist(document_ids(block.keys))
 
-    def _allocate(self, size_bytes: int) -> None:
-        self._allocated_bytes += size_bytes
-        if self._allocated_bytes > BYTES_MAX + 2 * (self.stored_bytes + self._patched_bytes):
-            self._reserve(self._allocated_bytes)
-
     def fields(self, check_time: CheckTime) -> dict[str, FieldArray]:
         return {
-            name: field_array(packer.finish(), check_time, self._allocate)
-            for name, packer in self._packers.items()
+            name: field_array(packer.finish(), check_time) for name, packer in self._packers.items()
         }
 
     def segment(self, ts: int, check_time: CheckTime) -> Segment:
@@ -117,7 +108,6 @@ class Rows:
 
         These rows have the fields of `old`. One whose values now need another form is left out.
         """
-        self._patched_bytes = old.stored_bytes
         ids = np.array(self.ids)
         splice = _Splice(old.ids, changed, ids)
         fields = {}
@@ -126,9 +116,7 @@ class Rows:
             field: FieldArray | None = old.fields[name]
             is_few = splice.is_in_place and len(ids) <= _COMPARED_ROWS_MAX
             if not (is_few and has_values(old.fields[name], splice.places, packer.joined())):
-                field = updated(
-                    old.fields[name], packer.finish(), splice, check_time, self._allocate
-                )
+                field = updated(old.fields[name], packer.finish(), splice, check_time)
             if field:
                 fields[name] = field
         expiries = None

@@ -372,7 +372,7 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
     centres = [[rng.gauss(0, 1) for _ in range(32)] for _ in range(2)] + [[0.0] * 32]
 
     def vector():
-        noise = rng.choice([0, 1e-9, 1e-7, 1e-6, 0.3])
+        noise = rng.choice([0, 1e-9, 1e-6, 0.003, 0.01, 0.3])
         found = [one * (1 + noise * rng.gauss(0, 1)) for one in rng.choice(centres)]
         return rng.choice([as_bytes, json.dumps])(found)
 

@@ -3,7 +3,7 @@
     columns       the values of an expression for all rows, and their distinct combinations
     documents     the rows of a cached block, and their fields
     kernels       comparisons, arithmetic and the parts of times
-    similarity    estimates of `Math.similarity`
+    similarity    `Math.similarity`, exact and estimated
     expressions   the evaluation of a function's syntax tree
     ordering      the rows that can be among the first of a sort
     aggregation   counts, sums and the other aggregates of groups

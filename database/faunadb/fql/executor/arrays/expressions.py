@@ -346,7 +346,7 @@ def _link(rt: Runtime, frame: _Frame, this: Operand, link: Any) -> Operand:
         case nodes.Index(), [Repeated(value=str(name))] if name.isidentifier():
             found = _member(rt, frame, this, link, name)
         case nodes.Method(name=name), _:
-            found = _math(rt, this, name, arguments)
+            found = _math(rt, this, name, arguments, frame.memo.setdefault(("math", id(link)), {}))
             this = (
                 kernels.for_method(
                     rt, this, name, arguments, frame.memo.setdefault(("zone", id(link)), {})
@@ -393,12 +393,14 @@ def _is_readable(rt: Runtime, rows: Rows) -> bool:
     return documents_of(rt, sample) is sample
 
 
-def _math(rt: Runtime, this: Operand, name: str, arguments: list[Operand]) -> Wide | None:
+def _math(
+    rt: Runtime, this: Operand, name: str, arguments: list[Operand], memo: Memo
+) -> Wide | None:
     if type(this) is not Repeated or type(this.value) is not Module or this.value.name != "Math":
         return None
     if name == "similarity":
         method, module = STATICS["Math"][name], this.value
-        return estimated(rt, arguments, lambda *values: method(rt, module, values))
+        return estimated(rt, arguments, lambda *values: method(rt, module, values), memo)
     if name in kernels.ROUNDINGS and len(arguments) == 1 and type(arguments[0]) is Typed:
         return kernels.rounded(name, arguments[0].array)
     return None

@@ -52,8 +52,8 @@ def _within_margin(
     estimates = sign * column.estimates
     limit = np.inf if bound is None else sign * bound
     if len(estimates) > count:  # The exact values of that many rows are at most this.
-        limit = min(limit, np.partition(estimates, count - 1)[count - 1] + column.margin)
-    may_lead: Array = estimates - column.margin <= limit
+        limit = min(limit, np.partition(estimates + column.margins, count - 1)[count - 1])
+    may_lead: Array = estimates - column.margins <= limit
     return may_lead
 
 

@@ -1,4 +1,4 @@
-"""`Math.similarity` of a stored field, and arithmetic on it: estimated, and exact for few rows."""
+"""`Math.similarity` for many rows: exact for a batch, and estimated for a cached field."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -13,43 +13,52 @@ from faunadb.fql.runtime.arithmetic import NUMBERS
 from faunadb.fql.runtime.columns import Column, Places, Repeated
 from faunadb.fql.runtime.state import Runtime
 from faunadb.model.arrays.scalars import EXACT_MAX, Array, Mask
-from faunadb.model.arrays.vectors import error_max, unit_rows
+from faunadb.model.arrays.vectors import (
+    DIMENSIONS_MAX,
+    DIMENSIONS_MIN,
+    HEADER_BYTES,
+    cosines,
+    dimensions_of,
+    direction,
+    estimates,
+    float_rows,
+)
 
-SCORED_ROWS = 8  # The vectors that are decoded at a time.
-_ELEMENTS_PER_STEP = 2048
+SCORED_ELEMENTS = 12_288  # Of the vectors that are decoded or scored at a time.
+_ESTIMATED_PER_STEP = 2048  # elements
+_SCORED_PER_STEP = 64
 _ROUNDING = 2.0**-48  # Many times the relative error of an operation on Doubles.
 _TINY = 1e-100  # A margin is never so small that it underflows.
-_GATHERED_SHARE_MAX = 0.3  # For more of the rows, multiplying all is faster than copying those.
+_GATHERED_SHARE_MAX = 0.7  # For more of the rows, multiplying all is faster than copying those.
 
 
 class Estimated(Wide):
-    """Doubles within `margin` of their `estimates`. `exact` computes them from the `operands`."""
+    """Doubles within their `margins` of their `estimates`.
 
-    __slots__ = ("_exact", "_operands", "estimates", "margin")
+    `exact` computes them from the `operands`.
+    """
+
+    __slots__ = ("_exact", "_operands", "estimates", "margins")
 
     def __init__(
         self,
         operands: Sequence[Operand],
         exact: Callable[..., list[float]],
         estimates: Array,
-        margin: float,
+        margins: Array,
     ) -> None:
         self._operands = operands
         self._exact = exact
         self.estimates = estimates
-        self.margin = margin
+        self.margins = margins
         self.size = len(estimates)
 
     def select(self, index: Array) -> Wide:
         operands = [selected(one, index) for one in self._operands]
-        return Estimated(operands, self._exact, self.estimates[index], self.margin)
+        return Estimated(operands, self._exact, self.estimates[index], self.margins[index])
 
     def take(self, places: Places) -> Column:
-        scores: list[float] = []
-        for start in range(0, len(places), SCORED_ROWS):
-            some = places[start : start + SCORED_ROWS]
-            scores += self._exact(*[one.take(some) for one in self._operands])
-        return Column(scores, {float})
+        return Column(self._exact(places, *self._operands), {float})
 
     def nulls(self) -> Mask | None:
         return np.zeros(self.size, bool)
@@ -57,50 +66,86 @@ class Estimated(Wide):
     def compared(self, name: str, bound: float, *, is_left: bool) -> Mask:
         """Return the results of a comparison with a finite number."""
         scores = self.estimates.copy()
-        for places in slices((np.abs(scores - bound) <= self.margin).nonzero()[0]):
+        for places in slices((np.abs(scores - bound) <= self.margins).nonzero()[0]):
             scores[places] = self.take(places).values()
         return COMPARISONS[name](*((scores, bound) if is_left else (bound, scores)))
 
 
-def estimated(
-    rt: Runtime, arguments: list[Operand], call: Callable[..., float]
-) -> Estimated | None:
-    """Return the results of `call(*arguments)`, or None unless none of them can be an error."""
+def scored(rt: Runtime, arguments: Sequence[Column]) -> Column | None:
+    """Return the exact results for ordinary columns, or None if a row needs the plain function."""
     match arguments:
-        case [Unread() as vectors, Repeated(value=query)]:
-            return _estimated(rt, vectors, query, lambda vector: call(vector, query))
-        case [Repeated(value=query), Unread() as vectors]:
-            return _estimated(rt, vectors, query, lambda vector: call(query, vector))
+        case [vectors, Repeated(value=query)] | [Repeated(value=query), vectors]:
+            row = _query_row(query)
+            if row is not None and (found := _scores(rt, vectors.values(), row)):
+                return Column(found, {float})
     return None
 
 
-def _estimated(
-    rt: Runtime, vectors: Unread, query: Any, score: Callable[[Any], float]
+def _query_row(query: Any) -> Array | None:
+    if type(query) not in (list, bytes):
+        return None
+    is_embedding = DIMENSIONS_MIN <= dimensions_of(query) <= DIMENSIONS_MAX
+    rows = _rows([query], dimensions_of(query)) if is_embedding else None
+    return None if rows is None else rows[0]
+
+
+def _rows(vectors: Sequence[Any], dimensions: int) -> Array | None:
+    for one in vectors:
+        is_array = type(one) is list and len(one) == dimensions
+        if not (type(one) is bytes or (is_array and NUMBERS.issuperset(map(type, one)))):
+            return None
+    return float_rows(vectors, dimensions)
+
+
+def _scores(rt: Runtime, vectors: Sequence[Any], query: Array) -> list[float] | None:
+    scores: list[float] = []
+    count = SCORED_ELEMENTS // len(query)
+    for start in range(0, len(vectors), count):
+        some = vectors[start : start + count]
+        rt.charge(len(some) * (1 + len(query) // _SCORED_PER_STEP))
+        if (rows := _rows(some, len(query))) is None or (found := cosines(rows, query)) is None:
+            return None
+        scores += found
+    return scores
+
+
+def estimated(
+    rt: Runtime, arguments: list[Operand], call: Callable[..., float], memo: dict[Any, Any]
 ) -> Estimated | None:
+    """Return the results of `call(*arguments)`, or None unless none of them can be an error."""
+    match arguments:
+        case [Unread() as vectors, Repeated(value=query)] | [
+            Repeated(value=query),
+            Unread() as vectors,
+        ]:
+            if memo.get("query", memo) is not query:
+                row = _query_row(query)
+                memo.update(query=query, row=row, unit=None if row is None else direction(row))
+        case _:
+            return None
+    row, unit = memo["row"], memo["unit"]
     matrix = vectors.array.matrix
     index = vectors.rows.index
-    if matrix is None or vectors.array.nulls[index].any() or type(query) not in (list, bytes):
-        return None
-    dimensions = matrix.shape[1]
-    if type(query) is list and (
-        len(query) != dimensions or not NUMBERS.issuperset(map(type, query))
-    ):
-        return None
-    if (unit := unit_rows([query], dimensions)) is None:
+    if unit is None or matrix is None or matrix.shape[1] != HEADER_BYTES + len(unit):
         return None
     if len(matrix) < len(vectors.array.nulls):
+        if vectors.array.nulls[index].any():
+            return None
         index = vectors.array.matrix_rows()[index]
-    rt.charge(1 + vectors.size * dimensions // _ELEMENTS_PER_STEP)
-    with np.errstate(under="ignore"):
-        if vectors.size > _GATHERED_SHARE_MAX * len(matrix):
-            estimates = (matrix @ unit[0])[index]
-        else:
-            estimates = matrix[index] @ unit[0]
+    rt.charge(1 + vectors.size * len(unit) // _ESTIMATED_PER_STEP)
+    if vectors.size < _GATHERED_SHARE_MAX * len(matrix):
+        matrix, index = matrix[index], slice(None)
+    numbers, margins = estimates(matrix, unit)
 
-    def exact(some: Column) -> list[float]:
-        return list(map(score, some.values()))
+    def exact(places: Places, column: Operand) -> list[float]:
+        scores = []
+        count = SCORED_ELEMENTS // len(row)
+        for start in range(0, len(places), count):
+            some = column.take(places[start : start + count]).values()
+            scores += _scores(rt, some, row) or [call(vector, query) for vector in some]
+        return scores
 
-    return Estimated([vectors], exact, estimates.astype(np.float64), error_max(dimensions))
+    return Estimated([vectors], exact, numbers[index], margins[index])
 
 
 def combined(rt: Runtime, name: str, left: Operand, right: Operand) -> Estimated | None:
@@ -115,21 +160,22 @@ def combined(rt: Runtime, name: str, left: Operand, right: Operand) -> Estimated
     else:
         margin, largest = a_margin + b_margin, a_max + b_max
     with np.errstate(under="ignore"):
-        estimates = ARITHMETIC[name](a, b, dtype=np.float64)
+        results = ARITHMETIC[name](a, b, dtype=np.float64)
 
-    def exact(one: Column, other: Column) -> list[float]:
-        return operate(rt, name, one, other).values()
+    def exact(places: Places, one: Operand, other: Operand) -> list[float]:
+        return operate(rt, name, one.take(places), other.take(places)).values()
 
-    return Estimated([left, right], exact, estimates, margin + _ROUNDING * (largest + margin))
+    return Estimated([left, right], exact, results, margin + _ROUNDING * (largest + margin))
 
 
-def _bounded(column: Operand) -> tuple[Array, float, float] | None:
-    """Return numbers, their margin, and a bound for their magnitude and that of the exact ones."""
+def _bounded(column: Operand) -> tuple[Array, Any, float] | None:
+    """Return numbers, their margins, and a bound for their magnitude and that of the exact ones."""
+    margin: Any
     if type(column) is Estimated:
-        numbers, margin = column.estimates, column.margin
+        numbers, margin = column.estimates, column.margins
     elif (scalars := operand(column)) is not None and is_number(scalars):
         numbers, margin = scalars.data.astype(np.float64), 0.0
     else:
         return None
-    largest = float(np.abs(numbers).max()) + margin
+    largest = float((np.abs(numbers) + margin).max())
     return (numbers, margin, max(largest, _TINY)) if largest < EXACT_MAX else None

@@ -70,7 +70,7 @@ def test_memory_follows_the_vectors_that_exist_through_any_writes(seed):
 
         (table,) = cache.tables.values()
         size_bytes = sum(slot.segment.size_bytes for slot in table.slots)
-        vector_bytes = 4 * dimensions * len(vectors)
+        vector_bytes = dimensions * len(vectors)
         assert vector_bytes <= size_bytes <= vector_bytes + DOCUMENT_BYTES_MAX * DOCUMENTS
 
 
@@ -78,10 +78,6 @@ BACKFILL = """T.definition.update({ fields: { v: { signature: "String" } }, migr
   { add: { field: ".v" } }, { backfill: { field: ".v", value: "'%s'" } }] }).name"""
 SHAPES = {
     "sparse vectors": (1000, "T(7)!.update({ v: Array.sequence(0, 2048).map(n => n + 0.5) }).id"),
-    "small integers": (
-        150,
-        "let v = Array.sequence(0, 4096).map(_ => 1)\nT.all().forEach(.update({ v: v }))",
-    ),
     "backfilled text": (1000, BACKFILL % ("x" * 9000)),
 }
 
