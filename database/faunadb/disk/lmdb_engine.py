@@ -59,6 +59,7 @@ from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateI
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.blocks import (
     BLOCK_BYTES_MAX,
+    BLOCK_PAIRS_MAX,
     Block,
     BlockSource,
     growing_blocks,
@@ -257,6 +258,7 @@ class LmdbReader(BlockSource):
 
     A long scan in full-size blocks reads ahead once `major_faults` exceeds `faults`. A worker opens
     the state for each job, so that holds for all scans of a job that has waited for the disk.
+    A scan that asks for many pairs in small blocks reads ahead after each of its own faults.
     """
 
     __slots__ = ("_cursor", "_env", "_faults", "_file", "_gap", "_txn")
@@ -326,8 +328,16 @@ class LmdbReader(BlockSource):
     ) -> Iterator[Block]:
         end = AFTER_ALL_KEYS if end is None else end
         blocks = _scan_blocks(proxy(self._txn), start, end, count, bytes_max)
-        if self._file is None or bytes_max < BLOCK_BYTES_MAX:
+        if self._file is None or (bytes_max < BLOCK_BYTES_MAX and count < BLOCK_PAIRS_MAX):
             yield from blocks
+            return
+        if bytes_max < BLOCK_BYTES_MAX:  # It may end after any block, so it keeps no window.
+            faults = major_faults()
+            for block in blocks:
+                if faults < (faults := major_faults()):
+                    ahead = ReadAhead(self._file.fd, self._env.stat()["psize"], block.keys[-1], end)
+                    ahead.reached(block.keys[-1], max(map(len, block.raws)))
+                yield block
             return
         read_count = count  # A scan that starts with large blocks is a long one.
         while read_count < READ_AHEAD_FROM_PAIRS or major_faults() <= self._faults:
