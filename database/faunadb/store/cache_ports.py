@@ -61,7 +61,7 @@ class CachedCollection(Protocol):
     def first_run(self, ids: Sequence[int], names: Iterable[str]) -> Run | None:
         """Return the first of some visible documents that are in one segment with `names`.
 
-        The caller records the read.
+        A large read gets a temporary segment where the cache has none. The caller records the read.
         """
         ...
 

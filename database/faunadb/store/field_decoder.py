@@ -29,6 +29,7 @@ from faunadb.store.schema import UNCOMMITTED_US
 
 SELECTED_FIELDS_MAX = 32  # A reader that uses more fields decodes whole documents.
 ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
+_LONG_BYTES = 0xC5  # The first byte of the encoding of 256 to 65,535 `Bytes`.
 _id_of = itemgetter(slice(ID_OFFSET, -keys.SUFFIX_BYTES))
 _plain_payload = itemgetter(slice(PAYLOAD_OFFSETS[LIVE], None))
 _unpack_document = struct.Struct(f">{keys.SCOPE_HEAD_BYTES}xIQ").unpack_from  # Collection and ID.
@@ -121,7 +122,7 @@ class FieldDecoder:
         selection = self._selection or self._select()
         if not selection.before_us or _oldest(_times(block)) >= selection.before_us:
             columns = selection.split_block(self._payloads(block))[: len(self.names)]
-            if not any(mvcc.PLACEHOLDER in b"".join(column) for column in columns):
+            if not any(map(_may_have_placeholder, columns)):
                 return list(columns)
         return list(map(_encoded, self.all_columns(block)))
 
@@ -172,6 +173,12 @@ class _Selection:
     @cached_property
     def split_block(self) -> Callable[[list[bytes]], list[list[Encoded]]]:
         return block_splitter(self.fields.sources)
+
+
+def _may_have_placeholder(column: Sequence[Encoded]) -> bool:
+    if memoryview(column[0])[0] == _LONG_BYTES:  # Embeddings are slow to search, and often match.
+        column = [one for one in column if memoryview(one)[0] != _LONG_BYTES]
+    return mvcc.PLACEHOLDER in b"".join(column)
 
 
 def _encoded(column: Column) -> Sequence[Encoded]:

@@ -5,7 +5,7 @@ entries. The store reports such work to a `Meter` before it does it. On the even
 is a meter that raises an exception to move the query to a worker.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 
 from faunadb.model.collation import COLLATED_CHARS_MAX
@@ -50,6 +50,10 @@ class Meter:
 
     def release(self) -> None:
         """Note that the memory of the work for the cache so far has been freed."""
+
+    def wait_until(self, is_ready: Callable[[], bool]) -> None:
+        """Pause until another query, which does not wait itself, has made `is_ready` true."""
+        raise NotImplementedError
 
     def credit(self, rows: int) -> None:
         """Allow further work for `rows` documents that the cache has supplied."""

@@ -197,13 +197,15 @@ class DocumentLookup:
         return self._cached.find(ids, name)
 
     def read_run(self, block: Any, end: int, names: Iterable[str]) -> Run | None:
-        """Read the next documents of a block before `end`, if the cache has their fields `names`.
+        """Read the next documents of a block before `end` as arrays, with their fields `names`.
 
         Return None for good once the runs have been too short, as when the IDs are scattered.
         """
         if self._open_cached is None or self._run_surplus < 0:
             return None
         self._cached = self._cached or self._open_cached()
+        if self._found_weight >= CACHED_FROM_LOOKUPS:
+            self._cached.earn(self._found_weight)
         ids = block.ids(range(block.read_count, end))
         if (run := self._cached.first_run(ids, names)) is not None:
             block.read(block.read_count + len(run.rows))

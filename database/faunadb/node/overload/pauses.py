@@ -66,8 +66,12 @@ class TimeLimit:
         self._has_restarted = False
 
     def uncounted(self) -> AbstractContextManager[None]:
-        """Add the CPU time and the disk waits of a block to `extra_s`, which raises the ceiling."""
+        """Add a block's CPU time to `extra_s`, which raises the ceiling, and ignore its waits."""
         return nullcontext()
+
+    def wait_until(self, is_ready: Callable[[], bool]) -> None:  # noqa: ARG002
+        """Pause until `is_ready` returns true. Raises as `overrun` does."""
+        raise OverBudget("time")
 
     def check(self) -> None:
         """Call `overrun` if the time has run out."""
@@ -107,12 +111,14 @@ class Evaluation[T](TimeLimit):
     stack: greenlet
     path: Path  # in the queues, once it has paused
     stop: Failure | None = None  # the outcome, once it must not continue
+    is_ready: Callable[[], bool] | None = None  # It gets no turn while this is false.
     size_bytes = 0  # by which the process has grown in its turns; the largest is stopped first
     _outcome: T | Failure | None = None
     _opened: ExitStack | None = None
     _work_s = 0.0
     _has_paused = False
-    _uncounted_from_s: float | None = None
+    _uncounted_from_s: tuple[float, float] | None = None  # the CPU time and the disk waits
+    _uncounted_disk_s = 0.0  # Only the deadline limits it, because a worker would wait as long.
     # These measurements of the whole thread move forward by what others use during the pauses.
     _disk_from_s: float | None = None
     _others_bytes = 0
@@ -136,7 +142,7 @@ class Evaluation[T](TimeLimit):
 
     @contextmanager
     def uncounted(self) -> Iterator[None]:
-        self._uncounted_from_s = self.cpu_s() + self._disk_s()
+        self._uncounted_from_s = self.cpu_s(), self._disk_s()
         before_s = self.extra_s
         try:
             yield
@@ -150,9 +156,10 @@ class Evaluation[T](TimeLimit):
 
     def _add_uncounted(self) -> None:
         if self._uncounted_from_s is not None:
-            work_s = self.cpu_s() + self._disk_s()
-            self.extra_s += work_s - self._uncounted_from_s
-            self._uncounted_from_s = work_s
+            cpu_from_s, disk_from_s = self._uncounted_from_s
+            cpu_s, disk_s = self._uncounted_from_s = self.cpu_s(), self._disk_s()
+            self.extra_s += cpu_s - cpu_from_s
+            self._uncounted_disk_s += disk_s - disk_from_s
 
     def memory_bytes(self) -> int:
         """Return the memory of the process, without its growth during the pauses."""
@@ -170,9 +177,17 @@ class Evaluation[T](TimeLimit):
         is_limited = self.call.repetition and not self.call.query.tenant.is_trusted
         self._add_uncounted()
         ceiling_s = ORDINARY_WRITE_S if is_limited else CEILING_S + min(self.extra_s, EXTRA_S_MAX)
-        if self.stop is not None or self._work_s >= ceiling_s:
+        if self.stop is not None or self._work_s - self._uncounted_disk_s >= ceiling_s:
             self.until_s = 0.0
             raise OverBudget("time")
+
+    def wait_until(self, is_ready: Callable[[], bool]) -> None:
+        self.is_ready = is_ready
+        try:
+            while not is_ready():
+                self.overrun()
+        finally:
+            self.is_ready = None
 
     def _extend_first_turn(self) -> bool:
         """Postpone `until_s` and return True if a write has not used up its first turn."""
@@ -315,9 +330,13 @@ class Evaluations:
             return
         now_s = self.now_s()
         until_s = now_s + min(now_s - self._idle_since_s, SLICE_S)
-        while self.paused:
+        waiting = list[Evaluation[Any]]()
+        while len(self.paused) > len(waiting):
             path, evaluation = self._turns.pop()
             if evaluation not in self.paused:
+                continue
+            if evaluation.is_ready and not evaluation.is_ready():
+                waiting.append(evaluation)
                 continue
             self._take_turn(evaluation)
             self._idle_since_s = self.now_s()
@@ -326,6 +345,8 @@ class Evaluations:
             now_s = self._idle_since_s
             if now_s + TURN_S > until_s:
                 break
+        for evaluation in waiting:
+            self._turns.push(evaluation.path, evaluation)
 
     def cancel(self, query: Query) -> None:
         """Stop the paused evaluation of this very `query` object, if there is one."""

@@ -28,6 +28,7 @@ from faunadb.store.meter import (
 KEYS_ON_LOOP = 2_000  # Skipping this many takes about 5 ms.
 BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fills.
 BLOCK_BYTES_ON_LOOP = 16 * 1024  # A block is read without checking the time, so it has few pages.
+FILL_BLOCK_BYTES = 64 * 1024  # For the column cache, whose scans read ahead.
 MEMORY_ON_LOOP_BYTES = 4 * 1024 * 1024  # For decoded documents and computed index entries.
 # The evaluation of a request has more time than other work, and higher limits to match.
 EVALUATION_KEYS_MAX = 200_000
@@ -49,6 +50,7 @@ class MeteredReader(Meter, BlockSource):
     """
 
     __slots__ = (
+        "_block_bytes",
         "_bytes_max",
         "_keys_max",
         "_limit",
@@ -74,6 +76,7 @@ class MeteredReader(Meter, BlockSource):
         self._limit = limit or TimeLimit(now_s)
         self._keys_max = EVALUATION_KEYS_MAX if limit else KEYS_ON_LOOP
         self._bytes_max = EVALUATION_BYTES_MAX if limit else MEMORY_ON_LOOP_BYTES
+        self._block_bytes = BLOCK_BYTES_ON_LOOP
         self._memory_left = self._bytes_max
         self._unestimated: list[bytes] = []
         self._overestimated: list[bytes] = []  # These may have text that is not ASCII.
@@ -113,9 +116,9 @@ class MeteredReader(Meter, BlockSource):
             start, end = (start, pair[0]) if reverse else (pair[0] + b"\0", end)
 
     def scan_blocks(
-        self, start: bytes, end: bytes | None, count: int, bytes_max: int = BLOCK_BYTES_ON_LOOP
+        self, start: bytes, end: bytes | None, count: int, bytes_max: int = FILL_BLOCK_BYTES
     ) -> Iterator[Block]:
-        bytes_max = min(bytes_max, BLOCK_BYTES_ON_LOOP)
+        bytes_max = min(bytes_max, self._block_bytes)
         while True:
             moves = self.moves
             for block in blocks_of(self._reader, start, end, count, bytes_max):
@@ -141,10 +144,12 @@ class MeteredReader(Meter, BlockSource):
         keys_left = self._keys_max - self.keys_read
         memory = self._memory_left, self._unestimated, self._overestimated
         self.release()
+        self._block_bytes = FILL_BLOCK_BYTES
         try:
             with self._limit.uncounted():
                 yield
         finally:
+            self._block_bytes = BLOCK_BYTES_ON_LOOP
             self._keys_max = self.keys_read + keys_left
             self._memory_left, self._unestimated, self._overestimated = memory
 
@@ -153,6 +158,9 @@ class MeteredReader(Meter, BlockSource):
         self._memory_left = MEMORY_ON_LOOP_BYTES
         self._unestimated = []
         self._overestimated = []
+
+    def wait_until(self, is_ready: Callable[[], bool]) -> None:
+        self._limit.wait_until(is_ready)
 
     def credit(self, rows: int) -> None:
         self._limit.extra_s += rows * CACHED_ROW_S

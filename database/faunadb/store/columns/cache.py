@@ -7,7 +7,8 @@ table has been replaced. No method here pauses.
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import chain
 from operator import attrgetter
 from typing import NamedTuple
@@ -78,6 +79,22 @@ class Table:
         self.writes_max = WRITES_MIN
         self.times = array("q")
         self.ids = array("q")
+        self.fills_count = 0  # the queries that are reading a segment for it
+        self._fills_total = 0  # that have ended in any way
+
+    @contextmanager
+    def filling(self) -> Iterator[None]:
+        self.fills_count += 1
+        try:
+            yield
+        finally:
+            self.fills_count -= 1
+            self._fills_total += 1
+
+    def next_fill_end(self) -> Callable[[], bool]:
+        """Return a function that becomes true when a fill completes, fails or is cancelled."""
+        total = self._fills_total
+        return lambda: self._fills_total > total
 
     def slot_of(self, doc_id: int) -> Slot | None:
         place = bisect_right(self.slots, doc_id, key=_low_of)

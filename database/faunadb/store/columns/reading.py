@@ -2,6 +2,9 @@
 
 That work is exempt from the query's limits on the event loop (`Meter.caching`). The query would
 otherwise start again in a worker, which has no cache.
+
+A large read gets segments even where the cache lacks them or has no room. Such a segment serves
+only that read, so a miss costs no more than reading its documents.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -25,8 +28,10 @@ from faunadb.store.field_decoder import SELECTED_FIELDS_MAX, FieldDecoder
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import (
     BLOCK_PAIRS_MAX,
+    Block,
     LiveBlock,
     live_block,
+    newest_blocks,
     take_block,
 )
 from faunadb.store.keyspace.mvcc import Pair
@@ -39,8 +44,9 @@ LARGE_ROWS = 1024
 LARGE_BYTES = 128 * 1024
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
 _PATCH_BLOCK_BYTES = 16 * 1024
-_UNKEPT_BYTES_MAX = 2 * segments.BYTES_MAX  # of a segment for which the cache has no room
+_SCATTERED_ROWS_MAX = 4  # Such short runs of large values are quicker to read from the store.
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
+_NO_RANGE = 0, -1  # The bounds of a slot with only some documents, in the order of their lookups.
 _TRANSIENT_BYTES_MAX = 128 * 1024  # Only the growth of the process limits a read of this size.
 
 
@@ -83,7 +89,6 @@ class Collection:
         self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
         self._earned_for = 0
-        self._unkept_bytes = 0  # of the segments that it has built without room for them
         self._version = max((one.before_us for one in coll.migrations), default=0)
         self._is_known = self.cache.find(self._head, self._version) is not None
 
@@ -156,12 +161,14 @@ class Collection:
         A gap is filled only when the lookups that have missed it have cost as much as its scan. A
         report on a small part of a large collection therefore takes at most twice as long.
         """
-        if total >= LARGE_ROWS:
+        if total >= LARGE_ROWS > self._earned_for:
             self._create_table()
+        self._add_credit(total - self._earned_for)
+        self._earned_for = total
+
+    def _add_credit(self, weight: int) -> None:
         if (table := self._table()) is not None:
-            earned = SCANNED_PER_LOOKUP * (total - self._earned_for)
-            table.credit = min(table.credit + earned, 2 * segments.ROWS_MAX)
-            self._earned_for = total
+            table.credit = min(table.credit + SCANNED_PER_LOOKUP * weight, 2 * segments.ROWS_MAX)
 
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """See `CachedCollection.find`."""
@@ -177,7 +184,7 @@ class Collection:
             rows = _rows_of(slot, wanted[len(values) : wanted.searchsorted(slot.high, "right")])
             values += self.values(slot.segment.fields[name], rows)
             sizes.append(slot.segment.sizes[rows])
-        self.count_served(len(ids))
+        self.count_served(len(ids), slot)
         places = order.argsort()
         return list(map(values.__getitem__, places.tolist())), np.concatenate(sizes)[
             places
@@ -185,11 +192,23 @@ class Collection:
 
     def first_run(self, ids: Sequence[int], names: Iterable[str]) -> Run | None:
         """See `CachedCollection.first_run`."""
-        if (slot := self._slot_with(ids[0], names)) is None:
-            return None
+        self._names.update(dict.fromkeys(names))
         wanted = np.array(ids)
-        (others,) = ((wanted < slot.low) | (wanted > slot.high)).nonzero()
-        return self._run(slot, _rows_of(slot, wanted[: others[0] if len(others) else None]))
+        if (slot := self._slot_with(ids[0], ())) is not None:
+            (others,) = ((wanted < slot.low) | (wanted > slot.high)).nonzero()
+            count = others[0] if len(others) else len(ids)
+            fields = map(slot.segment.fields.get, self._names)
+            is_scattered = count <= _SCATTERED_ROWS_MAX and len(others) > _SCATTERED_ROWS_MAX
+            if not (is_scattered and Omitted in map(type, fields)):
+                return self._run(slot, _rows_of(slot, wanted[:count]))
+        elif self._earned_for < LARGE_ROWS:
+            return None
+        with self.meter.caching():
+            rows = self._rows(self._versions(wanted, []), self._names, is_limited=True)
+            segment = rows.segment(0, self.meter.check_time)
+        assert np.array_equal(rows.ids, wanted[: len(rows.ids)]), "each live entry has a document"
+        self._add_credit(segment.weight)
+        return self._run(Slot(*_NO_RANGE, self._slot_ts, segment), np.arange(len(rows.ids)))
 
     def matching_run(
         self, first: int, count: int, names: Iterable[str], terms: dict[str, Value]
@@ -211,7 +230,7 @@ class Collection:
 
     def _run(self, slot: Slot, rows: Array) -> Run:
         segment = slot.segment
-        self.count_served(len(rows))
+        self.count_served(len(rows), slot)
         block = CachedBlock(self, slot, 0, len(segment.ids))
         return Run(block, rows, segment.ids[rows], int(segment.sizes[rows].sum()))
 
@@ -224,8 +243,10 @@ class Collection:
         slot = known and self._found.get(known.low)
         if slot and doc_id <= slot.high and slot.segment.fields.keys() >= self._names.keys():
             return slot
-        if known is None or not known.segment.fields.keys() >= self._names.keys():
-            if table.credit < (known.segment.weight if known else segments.ROWS_MAX):
+        if not self._is_complete(known):
+            if table.fills_count or table.credit < (
+                known.segment.weight if known else segments.ROWS_MAX
+            ):
                 return None
             if known is None and not self.cache.make_room(table, table.slot_bytes):
                 return None
@@ -248,11 +269,22 @@ class Collection:
         tenant = tuple([database.id for database in self.view.ancestors])
         self.cache.create(self._head, self._version, tenant)
 
+    def _is_complete(self, slot: Slot | None) -> bool:
+        return slot is not None and slot.segment.fields.keys() >= self._names.keys()
+
+    def _after_fills(self, doc_id: int) -> Table | None:
+        """Return the table once it has the used fields of `doc_id`, or no query is filling it."""
+        while (table := self._table()) and table.fills_count:
+            if self._is_complete(table.slot_of(doc_id)):
+                break
+            self.meter.wait_until(table.next_fill_end())
+        return table
+
     def _slot(self, doc_id: int, names: Iterable[str]) -> Slot | None:
         """Return the slot with `doc_id` as it is at the time of the read, or None."""
-        if (table := self._table()) is None:
-            return None
         self._names.update(dict.fromkeys(names))
+        if (table := self._after_fills(doc_id)) is None:
+            return None
         table.used_s = self.cache.now_s()
         if (known := table.slot_of(doc_id)) is None:
             slot = self._filled(table, doc_id)
@@ -265,35 +297,19 @@ class Collection:
         return slot and self.with_names(slot)
 
     def _filled(self, table: Table, low: int) -> Slot | None:
-        """Read a new segment from the ID `low`, which is in a gap.
-
-        Vectors are much quicker to estimate than to score, so without room a segment of them serves
-        only this read. A read that needs more of those than the table has belongs in a worker.
-        """
+        """Read a new segment from the ID `low`, which is in a gap, and keep it if there is room."""
         _, high = table.gap(low)
         if self._slot_ts < table.floor:
             return None
-        if not self.cache.make_room(table, table.slot_bytes):
-            self._unkept_bytes += table.slot_bytes
-            is_small = table.slot_bytes <= _UNKEPT_BYTES_MAX
-            if not (is_small and self._unkept_bytes <= table.size_bytes and self._searches(table)):
-                return None
-        with self.meter.caching():
-            rows = self._rows(
-                self._stored(low, high), list(self._names)[:SELECTED_FIELDS_MAX], is_limited=True
-            )
-            segment = rows.segment(self._ts, self.meter.check_time)
-        if rows.is_full:
-            high = rows.ids[-1]
-        slot = Slot(low, high, self._slot_ts, segment)
+        expiries: list[int] = []
+        names = list(self._names)[:SELECTED_FIELDS_MAX]
+        with table.filling(), self.meter.caching():
+            rows = self._rows(self._stored(low, high, expiries), names, is_limited=True)
+            segment = rows.segment(max(expiries, default=0), self.meter.check_time)
+        slot = Slot(low, rows.ids[-1] if rows.is_full else high, self._slot_ts, segment)
         table.slot_bytes = slot.size_bytes
         self.cache.store(table, slot)
         return slot
-
-    def _searches(self, table: Table) -> bool:
-        """Return whether the read uses a field that has embeddings in the table's first segment."""
-        used = (slot.segment.fields.get(name) for slot in table.slots[:1] for name in self._names)
-        return any(isinstance(one, Omitted) and one.matrix is not None for one in used)
 
     def _patched(self, table: Table, slot: Slot) -> Slot | None:
         """Bring `slot` to the time of the read, or remove it if it should be built again."""
@@ -327,24 +343,42 @@ class Collection:
     def with_names(self, slot: Slot, *names: str) -> Slot:
         """Return `slot` with all fields that the query has used, including `names`."""
         self._names.update(dict.fromkeys(names))
-        segment = slot.segment
         if table := self._table():
             table.fields_used_s.update(dict.fromkeys(self._names, self.cache.now_s()))
-        if missing := [name for name in self._names if name not in segment.fields]:
-            with self.meter.caching():
-                rows = self._rows(self._stored(slot.low, slot.high), missing, is_limited=False)
-                assert np.array_equal(rows.ids, segment.ids), "the cache has missed a write"
-                fields = segment.fields | rows.fields(self.meter.check_time)
-            slot = slot._replace(segment=segment.with_fields(fields))
-            if table:
-                table.slot_bytes = max(table.slot_bytes, slot.size_bytes)
-                self.cache.store(table, slot)
+        if self._is_complete(slot):
+            return slot
+        segment = slot.segment
+        has_range = (slot.low, slot.high) != _NO_RANGE
+        table = self._after_fills(slot.low) if has_range else None
+        if table and (known := table.slot_of(slot.low)) and self._is_complete(known):
+            # Another query has added the fields.
+            known = self._patched(table, known) if self._ts >= known.segment.valid_from else None
+            if (
+                known
+                and self._is_complete(known)
+                and np.array_equal(known.segment.ids, segment.ids)
+            ):
+                return slot._replace(segment=segment.with_fields(known.segment.fields))
+        missing = [name for name in self._names if name not in segment.fields]
+        with table.filling() if table else nullcontext(), self.meter.caching():
+            if has_range:
+                blocks = self._stored(slot.low, slot.high, [])
+            else:
+                blocks = self._versions(segment.ids, [])
+            rows = self._rows(blocks, missing, is_limited=False)
+            assert np.array_equal(rows.ids, segment.ids), "the cache has missed a write"
+            fields = segment.fields | rows.fields(self.meter.check_time)
+        slot = slot._replace(segment=segment.with_fields(fields))
+        if table:
+            table.slot_bytes = max(table.slot_bytes, slot.size_bytes)
+            self.cache.store(table, slot)
         return slot
 
     def _rows(self, blocks: Iterable[LiveBlock], names: Iterable[str], *, is_limited: bool) -> Rows:
         rows = Rows(self._decoder(tuple(names)), self._reserve)
         for block in blocks:
-            rows.add(block)
+            if block.keys:
+                rows.add(block)
             self.cache.decoded_total += len(block)
             self.meter.release()
             if is_limited and rows.is_full:
@@ -353,34 +387,36 @@ class Collection:
 
     def _reserve(self, size_bytes: int) -> None:
         """Take unusually much memory from the cache's share, or else move the query to a worker."""
-        if size_bytes <= _RESERVED_BYTES_MAX and (table := self._table()):
-            if self.cache.make_room(table, size_bytes):
-                return
-            table.slot_bytes = max(table.slot_bytes, size_bytes)  # The next query does not try.
-        self.meter.charge_memory(size_bytes)
+        table = self._table() if size_bytes <= _RESERVED_BYTES_MAX else None
+        if not (table and self.cache.make_room(table, size_bytes)):
+            self.meter.charge_memory(size_bytes)
 
     def _decoder(self, names: tuple[str, ...]) -> FieldDecoder:
         return self._decoders.setdefault(names, FieldDecoder(self.coll, self.meter, names))
 
-    def _stored(self, low: int, high: int) -> Iterator[LiveBlock]:
+    def _stored(self, low: int, high: int, expiries: list[int]) -> Iterator[LiveBlock]:
+        """Like `_versions`, for a range of IDs. A block can be empty."""
         count = min(BLOCK_PAIRS_MAX, segments.ROWS_MAX)
-        found = self._buffer.live_blocks(self._key(low), self._key(high + 1), self._past, count)
-        assert found is not None
-        return (block for block, _ in found)
+        start, end = self._key(low), self._key(high + 1)
+        for stored in newest_blocks(self._buffer.reader, start, end, self._ts, count):
+            yield self._live(stored, expiries)
 
     def _versions(self, ids: Array, expiries: list[int]) -> Iterator[LiveBlock]:
-        """Yield those of the documents `ids` that are visible. Add the expiries of the others."""
+        """Yield the visible ones of the documents `ids`. Add the last expiry of the others."""
         first = self._buffer.reader.first
         newest = keys.suffix(self._ts)
         prefixes = map(self._key, ids.tolist())
         pairs = filter(None, (first(prefix + newest, prefix + keys.AFTER) for prefix in prefixes))
         while (stored := take_block(pairs, BLOCK_PAIRS_MAX, _PATCH_BLOCK_BYTES)).keys:
-            block = live_block(stored, self._ts)
-            if block.has_ttl:
-                ends = map(mvcc.expiry_us, stored.raws)
-                expiries += [end for end in ends if end is not None and end <= self._ts]
-            if block.keys:
+            if (block := self._live(stored, expiries)).keys:
                 yield block
+
+    def _live(self, stored: Block, expiries: list[int]) -> LiveBlock:
+        block = live_block(stored, self._ts)
+        if block.has_ttl:
+            ends = filter(None, map(mvcc.expiry_us, stored.raws))
+            expiries += sorted(end for end in ends if end <= self._ts)[-1:]
+        return block
 
     def decoded(self, array: bytes) -> list[Value]:
         if len(array) > CHUNK_BYTES:
@@ -412,11 +448,12 @@ class Collection:
     def has_used(self, name: str) -> bool:
         return name in self._names
 
-    def count_served(self, count: int) -> None:
-        self.cache.served_total += count
-        counts = self.view.cached_reads
-        counts[self.coll.name] = counts.get(self.coll.name, 0) + count
+    def count_served(self, count: int, slot: Slot) -> None:
         self.meter.credit(count)
+        if (table := self._table()) and slot.low <= slot.high and table.slot_of(slot.low):
+            self.cache.served_total += count
+            counts = self.view.cached_reads
+            counts[self.coll.name] = counts.get(self.coll.name, 0) + count
 
 
 def _rows_of(slot: Slot, ids: Array) -> Array:
@@ -446,7 +483,7 @@ class CachedBlock:
         is_whole = count == len(segment.ids)
         sizes = segment.sizes[self.start + self.read_count : self.start + end]
         self._collection.view.bytes_read += segment.stored_bytes if is_whole else int(sizes.sum())
-        self._collection.count_served(count)
+        self._collection.count_served(count, self.slot)
         self.read_count = end
 
     def id_array(self) -> Array:

@@ -95,11 +95,10 @@ class Rows:
             name: field_array(packer.finish(), check_time) for name, packer in self._packers.items()
         }
 
-    def segment(self, ts: int, check_time: CheckTime) -> Segment:
-        """Return a segment of these rows, which are all that are visible at `ts`."""
+    def segment(self, valid_from: int, check_time: CheckTime) -> Segment:
         expiries = self._all_expiries() if self._expiries else None
         sizes = narrowed(np.array(self._sizes))
-        return _segment(np.array(self.ids), sizes, expiries, self.fields(check_time), ts)
+        return _segment(np.array(self.ids), sizes, expiries, self.fields(check_time), valid_from)
 
     def patched(
         self, old: Segment, changed: Array, valid_from: int, check_time: CheckTime

@@ -6,6 +6,7 @@ from itertools import count
 import pytest
 
 from faunadb.node.overload.costs import CEILING_S
+from faunadb.node.overload.pauses import EXTRA_S_MAX, FIRST_TURN_S, Evaluations
 from faunadb.node.query import metered_reader
 from faunadb.store.columns import segments
 from faunadb.store.columns.segments import Rows
@@ -82,7 +83,13 @@ class Interleaving:
 
     def whole_report(self):
         text = self.rng.choice(list(REPORTS))
-        assert REPORTS[text](self.rows) == self.leader.data(text), text
+        outcomes = self.leader.submit(query(text))
+        self.iterate()
+        while not outcomes:  # It waits for the fill of a paused report.
+            assert self.evaluations.paused
+            self.continue_report()
+            self.iterate()
+        assert [REPORTS[text](self.rows)] == list(map(value, outcomes)), text
 
     def write(self, size=1):
         rng = self.rng
@@ -188,6 +195,92 @@ def test_report_that_moves_to_a_worker_leaves_its_segments(monkeypatch):
     assert [2000] == list(map(value, outcomes))
     assert sum(range(1200, 1800)) == leader.data("T.all({from: 1200, to: 1799}).sum(.a)")
     assert 0 < decoded == leader.state.columns.decoded_total
+
+
+def cold_burst(monkeypatch, size):
+    """Return a world whose reports wait for a fill by the one with the latest time."""
+    cache_small_collections(monkeypatch, random.Random(0), "warm")
+    monkeypatch.setattr(segments, "ROWS_MAX", 4)
+    world = Interleaving(random.Random(0), monkeypatch)
+    world.leader.data(SUM)
+    (table,) = world.cache.tables.values()
+    for slot in table.slots:
+        world.cache.remove(table, slot)
+    world.cache.decoded_total = 0
+    world.evaluations.now_s = count().__next__
+    with table.filling():
+        for _ in range(size):
+            world.leader.cluster.tick(1)
+            world.reports.append((SUM, sum(range(DOCUMENTS)), world.leader.submit(query(SUM))))
+            world.iterate()
+    *others, latest = world.evaluations.paused
+    for evaluation in (latest, *others):
+        world.evaluations._take_turn(evaluation)
+    assert 1 == table.fills_count
+    return world
+
+
+def test_concurrent_reports_fill_each_segment_once(monkeypatch):
+    world = cold_burst(monkeypatch, 3)
+    *waiting, filling = world.evaluations.paused
+    served = []
+    take_turn = world.evaluations._take_turn
+    monkeypatch.setattr(
+        world.evaluations, "_take_turn", lambda it: take_turn(served.append(it) or it)
+    )
+
+    while not any(one.is_ready() for one in waiting):
+        Evaluations.take_turns(world.evaluations, lambda *_: None)
+
+    assert {filling} == set(served)
+    world.check()
+    assert DOCUMENTS + segments.ROWS_MAX == world.cache.decoded_total  # The first gains a field.
+
+
+def test_cancelled_fill_releases_those_that_wait_and_leaves_its_segments(monkeypatch):
+    world = cold_burst(monkeypatch, 2)
+    waiting, filling = world.evaluations.paused
+    (table,) = world.cache.tables.values()
+    while len(table.slots) < 3 or not table.fills_count:
+        world.evaluations._take_turn(filling)
+    while waiting.is_ready is None or waiting.is_ready():
+        world.evaluations._take_turn(waiting)
+    world.reports.pop()
+
+    world.evaluations.cancel(filling.call.query)
+    Evaluations.take_turns(world.evaluations, lambda *_: None)
+
+    assert filling not in world.evaluations.paused
+    assert waiting.is_ready is None or waiting.is_ready()
+    world.check()
+    assert DOCUMENTS <= world.cache.decoded_total <= DOCUMENTS + 2 * segments.ROWS_MAX
+
+
+@pytest.mark.parametrize("text", [SUM])
+@pytest.mark.usefixtures("small_cache")
+def test_report_without_room_stays_on_the_event_loop_however_long_it_waits_for_pages(
+    monkeypatch, text
+):
+    leader = leader_with(100)
+    leader.state.columns.bytes_max = lambda: 2000
+    waits_s = [0.0]
+    add = Rows.add
+
+    def add_from_disk(rows, block):
+        waits_s[0] += EXTRA_S_MAX
+        leader.cluster.now_s += 2 * FIRST_TURN_S
+        add(rows, block)
+
+    monkeypatch.setattr(Rows, "add", add_from_disk)
+    monkeypatch.setattr(type(leader.clock), "disk_wait_s", lambda _: waits_s[0])
+    outcomes = leader.submit(query(text))
+    while not outcomes:
+        assert not leader.workers.jobs
+        leader.member.end_batch()
+
+    rows = {n: {"kind": n % 2, "a": n, "b": n} for n in range(100)}
+    assert [REPORTS[text](rows)] == list(map(value, outcomes))
+    assert waits_s[0] > EXTRA_S_MAX
 
 
 @pytest.mark.usefixtures("small_cache")

@@ -37,10 +37,10 @@ class Member:
     def share(self, path, name="T", field="a"):
         """Repeat a report, and return the share of its documents that the cache then has."""
         for _ in range(3):
-            before = self.cache.served_total, self.cache.decoded_total
+            before = self.cache.served_total, self.cache.size_bytes
             count = self.data(path, f"{name}.where(.{field} >= 0).count()")
             assert self.cache.size_bytes <= self.store.cache_bytes_max
-        assert before[1] == self.cache.decoded_total, "the cache has not settled"
+        assert before[1] == self.cache.size_bytes, "the cache has not settled"
         return (self.cache.served_total - before[0]) / count
 
     def limit_to_its_size(self):
@@ -70,10 +70,15 @@ def full(member):
 # ---------------------------------------------------------------- the limit
 
 
-def test_collection_that_does_not_fit_keeps_a_part_and_decodes_nothing_twice(full):
+def test_collection_that_does_not_fit_keeps_a_part_and_reads_only_the_rest(full):
     full.store.cache_bytes_max //= 2
+    share = full.share("first")
+    decoded = full.cache.decoded_total
 
-    assert 0.4 < full.share("first") <= 0.5
+    full.data("first", "T.where(.a >= 0).count()")
+
+    assert 0.4 < share <= 0.5
+    assert (1 - share) * DOCUMENTS == full.cache.decoded_total - decoded
     assert full.cache.refused_total
 
 
