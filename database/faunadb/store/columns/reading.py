@@ -87,6 +87,7 @@ class Collection:
         self._head = keys.collection_prefix(buffer.scope, coll.id)
         self._names: dict[str, None] = {}  # The fields that the query has used.
         self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
+        self._advance = 0  # The credit for lookups that it has yet to make.
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
         self._earned_for = 0
         self._version = max((one.before_us for one in coll.migrations), default=0)
@@ -170,6 +171,21 @@ class Collection:
         if (table := self._table()) is not None:
             table.credit = min(table.credit + SCANNED_PER_LOOKUP * weight, 2 * segments.ROWS_MAX)
 
+    def expect(self, count: int) -> None:
+        """See `CachedCollection.expect`."""
+        if count >= LARGE_ROWS:
+            self._create_table()
+            self._is_known = True
+        self._advance = 2 * SCANNED_PER_LOOKUP * count
+
+    def _draw_advance(self, table: Table, known: Slot | None) -> None:
+        """Give the table the credit for a missing segment or field, if this read has that much."""
+        is_missing = not (known and known.segment.fields.keys() >= self._names.keys())
+        lacking = (known.segment.weight if known else segments.ROWS_MAX) - table.credit
+        if is_missing and 0 < lacking <= self._advance:
+            table.credit += lacking
+            self._advance -= lacking
+
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """See `CachedCollection.find`."""
         wanted = np.array(ids)
@@ -224,9 +240,17 @@ class Collection:
             is_match &= is_equal
         rows = is_match.nonzero()[0][:count]
         assert segment.ids[rows[:1]].tolist() == [first], "each live entry has a document"
-        if segment.expiries is not None and self._past is None:
-            self._record_expiry(int(segment.expiries[rows].min()))
+        self.record_expiries(segment, rows)
         return self._run(slot, rows)
+
+    def record_expiries(self, segment: segments.Segment, rows: Array) -> None:
+        if segment.expiries is not None and self._past is None:
+            self._record_expiry(int(segment.expiries[rows].min(initial=NEVER)))
+
+    def segment(self, doc_id: int, names: Iterable[str]) -> CachedBlock | None:
+        """See `CachedCollection.segment`."""
+        slot = self._slot_with(doc_id, names)
+        return slot and CachedBlock(self, slot, 0, len(slot.segment.ids))
 
     def _run(self, slot: Slot, rows: Array) -> Run:
         segment = slot.segment
@@ -240,6 +264,7 @@ class Collection:
             return None
         self._names.update(dict.fromkeys(names))
         known = table.slot_of(doc_id)
+        self._draw_advance(table, known)
         slot = known and self._found.get(known.low)
         if slot and doc_id <= slot.high and slot.segment.fields.keys() >= self._names.keys():
             return slot
@@ -485,6 +510,13 @@ class CachedBlock:
         self._collection.view.bytes_read += segment.stored_bytes if is_whole else int(sizes.sum())
         self._collection.count_served(count, self.slot)
         self.read_count = end
+
+    @property
+    def last_id(self) -> int:
+        return self.slot.high
+
+    def record_expiry(self, rows: Array) -> None:
+        self._collection.record_expiries(self.slot.segment, rows)
 
     def id_array(self) -> Array:
         return self.slot.segment.ids
