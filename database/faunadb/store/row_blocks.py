@@ -211,13 +211,15 @@ class DocumentLookup:
         return self._cached.find(ids, name)
 
     def read_run(self, block: Any, count: int, names: Iterable[str]) -> Run | None:
-        """Read the next documents of a block, up to `count`, if the cache has their fields `names`.
+        """Read the next documents of a block, up to `count`, as arrays with the fields `names`.
 
         Return None for good once the runs have been too short, as when the IDs are scattered.
         """
         if self._open_cached is None or self._run_surplus < 0:
             return None
         self._cached = self._cached or self._open_cached()
+        if self._found_weight >= CACHED_FROM_LOOKUPS:
+            self._cached.earn(self._found_weight)
         start = block.read_count
         if type(block) is LookupBlock:
             ids = block.following[start : start + min(count, RUN_ROWS_MAX)]
