@@ -31,6 +31,7 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (reading, "LARGE_ROWS", (1, 1, 4)),
         (cache, "PATCHED_ROWS_MIN", (2, 1024, 1024)),
         (reading, "SCANNED_PER_LOOKUP", (4, 1000)),
+        (reading, "FREE_PATCHED_ROWS", (0, 256, 256)),
         (segments, "ROWS_MAX", (4, 16, 1000)),
         (cache, "WRITES_MIN", (8, 64)),
         (ordering, "RANKED_VALUES_MAX", (2, 2048, 2048)),

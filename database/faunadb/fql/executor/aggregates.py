@@ -24,7 +24,7 @@ from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import type_mismatch
 from faunadb.fql.runtime.reading import Aggregate, WideBatch
 from faunadb.fql.runtime.state import Runtime
-from faunadb.model.values import Date, Long, Time
+from faunadb.model.values import LONG_MAX, Date, Long, Time
 
 GROUP_STEPS = 8  # Creating and sorting one field of a group.
 # Python's `==` and `<` agree with the total order for two values of one of these types, unless they
@@ -53,6 +53,9 @@ class Accumulator:
     def result(self, rt: Runtime, group: int) -> Any:
         raise NotImplementedError
 
+    def results(self, rt: Runtime, groups: Sequence[int]) -> Iterable[Any]:
+        return map(self.result, repeat(rt), groups)
+
     def require_numbers(self, values: Column) -> None:
         if not _SUMMANDS.issuperset(map(type, values)):
             found = next(value for value in values if type(value) not in _SUMMANDS)
@@ -80,6 +83,9 @@ class Count(Accumulator):
     def result(self, rt: Runtime, group: int) -> int:  # noqa: ARG002
         return self.counts[group]
 
+    def results(self, rt: Runtime, groups: Sequence[int]) -> Iterable[int]:  # noqa: ARG002
+        return map(self.counts.__getitem__, groups)
+
 
 class Sum(Accumulator):
     def __init__(self, function: Any) -> None:
@@ -100,6 +106,15 @@ class Sum(Accumulator):
     def result(self, rt: Runtime, group: int) -> Any:  # noqa: ARG002
         total = self.totals[group]
         return total if type(total) is float else narrow(total)
+
+    def results(self, rt: Runtime, groups: Sequence[int]) -> Iterable[Any]:
+        totals = list(map(self.totals.__getitem__, groups))
+        is_plain = type(self) is Sum and set(map(type, totals)) == {int}
+        return (
+            totals
+            if is_plain and max(map(abs, totals)) <= LONG_MAX
+            else super().results(rt, groups)
+        )
 
 
 class Average(Sum):
@@ -281,7 +296,7 @@ def aggregate_groups(
     for start in range(0, len(order), _RESULT_GROUPS):
         some = order[start : start + _RESULT_GROUPS]
         rt.charge(len(some) * len(names))
-        results = [map(one.result, repeat(rt), some) for one in (sizes, *accumulators)]
+        results = [one.results(rt, some) for one in (sizes, *accumulators)]
         for column, values in zip(
             found, [map(groups.keys.__getitem__, some), *results], strict=True
         ):

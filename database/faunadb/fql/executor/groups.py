@@ -62,11 +62,15 @@ class Groups:
             else:
                 identities = list(zip(repeat(kind), map(_IDENTITIES[kind], keys)))
         known = self._numbers
-        if new := dict.fromkeys(filterfalse(known.__contains__, identities)):
+        first = len(known)
+        if new := list(filterfalse(known.__contains__, identities)):
+            known.update(zip(dict.fromkeys(new), count(first)))
+            rt.charge(self._group_steps * (len(known) - first))
+            if len(known) - first == len(keys):  # Each is new, as in a wide batch with many groups.
+                self.keys += keys
+                return list(range(first, len(known)))
             first_keys = dict(zip(reversed(identities), reversed(keys), strict=True))
-            self.keys += map(first_keys.__getitem__, new)
-            known.update(zip(new, count(len(known))))
-            rt.charge(self._group_steps * len(new))
+            self.keys += map(first_keys.__getitem__, dict.fromkeys(new))
         return list(map(known.__getitem__, identities))
 
     def _identity(self, rt: Runtime, key: Any) -> Any:

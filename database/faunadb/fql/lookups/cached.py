@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
+from msgspec.structs import replace
 
 from faunadb.fql.executor.arrays.columns import Typed, charge, distinct, slices
 from faunadb.fql.planner.choice import Plan
@@ -24,7 +25,7 @@ from faunadb.fql.runtime.columns import NeedsRows
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import CachedBlock, DocumentLookup
 from faunadb.model.arrays.fields import FieldArray, Pooled, identical_rows
-from faunadb.model.arrays.scalars import Array, Mask, Scalars
+from faunadb.model.arrays.scalars import Array, Index, Mask, Scalars
 from faunadb.model.values import LONG_MAX, Date, Time
 
 ENTRIES_PER_SEGMENT = 64  # Reading these takes as long as testing the terms in a segment.
@@ -61,7 +62,7 @@ class Matches:
             for one in plan.used:
                 charge(self._rt, len(block))
                 if type(one) is OneOf:
-                    if (is_member := _among(block.array(_name(one)), one)) is None:
+                    if (is_member := _among(block.array(_name(one)), slice(None), one)) is None:
                         return False
                     mask &= is_member
             rows = mask.nonzero()[0]
@@ -103,8 +104,8 @@ def admitted(
         charge(rt, len(places))
         own = rows.take(places)
         field = block.array(_name(one))
-        if type(one) is OneOf and (is_member := _among(field, one)) is not None:
-            places = places[is_member.take(own)]
+        if type(one) is OneOf and (is_member := _among(field, own, one)) is not None:
+            places = places[is_member]
             continue
         mask, undecided = _within(field, own, one)
         if len(rest := own[undecided]):
@@ -117,16 +118,20 @@ def _name(constraint: Constraint) -> str:
     return str(constraint.path.parts[0])
 
 
-def _among(field: FieldArray, constraint: OneOf) -> Mask | None:
+def _among(field: FieldArray, rows: Index, constraint: OneOf) -> Mask | None:
     """Return which rows have one of the members, or None if there is no kernel for that."""
     values = list(constraint.members.values())
     if len(values) > MEMBERS_MAX or None in values:
         return None
     if type(field) is Scalars and field.kind is not float:
         values = [value for value in values if type(value) is field.kind]
-    elif type(field) is not Pooled:
+        field = field.select(rows)
+        mask = np.zeros(len(field.data), bool)
+    elif type(field) is Pooled:
+        field = replace(field, codes=field.codes[rows])
+        mask = np.zeros(len(field.codes), bool)
+    else:
         return None
-    mask = np.zeros(len(field.data if isinstance(field, Scalars) else field.codes), bool)
     for value in values:
         if (is_equal := identical_rows(field, value)) is None:
             return None

@@ -10,8 +10,8 @@ and no condition of its query is tested on a document outside its confinement.
 from array import array
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
-from itertools import compress, count, islice, repeat
-from operator import not_
+from itertools import compress, count, filterfalse, groupby, islice, repeat
+from operator import itemgetter, not_
 from typing import Any
 
 from faunadb.fql.executor.batches.filters import Authorize
@@ -405,8 +405,11 @@ def _blocks_in_id_order(
             raise Unusual  # `ById` sorts them in several passes.
     if documents is not None:  # The rest of the quota is read by ID.
         found += documents.ids(range(quota - scanned_count))
-    rest = set(filter(last.__lt__, found)).difference(done)
-    yield from lookup.blocks(array("q", sorted(rest)), wanted)
+    found.sort()
+    unique = map(itemgetter(0), groupby(filter(last.__lt__, found)))
+    rest = array("q", filterfalse(set(done).__contains__, unique))
+    del reads, found
+    yield from lookup.blocks(rest, wanted)
 
 
 def _id_blocks(rt: Runtime, reading: Reading, plan: Plan) -> Iterator[list[int]]:

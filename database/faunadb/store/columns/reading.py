@@ -43,6 +43,7 @@ from faunadb.store.writes.buffer import Buffer
 LARGE_ROWS = 1024
 LARGE_BYTES = 128 * 1024
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
+FREE_PATCHED_ROWS = 256  # Lookups bring this many documents up to date, and one for each of theirs.
 _PATCH_BLOCK_BYTES = 16 * 1024
 _SCATTERED_ROWS_MAX = 4  # Such short runs of large values are quicker to read from the store.
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
@@ -88,6 +89,9 @@ class Collection:
         self._names: dict[str, None] = {}  # The fields that the query has used.
         self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
         self._advance = 0  # The credit for lookups that it has yet to make.
+        self._expected = 0  # The lookups that it has announced.
+        self._served = 0  # The documents that its runs have had.
+        self._patched_for_lookups = 0
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
         self._earned_for = 0
         self._version = max((one.before_us for one in coll.migrations), default=0)
@@ -176,6 +180,7 @@ class Collection:
         if count >= LARGE_ROWS:
             self._create_table()
             self._is_known = True
+        self._expected = count
         self._advance = 2 * SCANNED_PER_LOOKUP * count
 
     def _draw_advance(self, table: Table, known: Slot | None) -> None:
@@ -255,6 +260,7 @@ class Collection:
     def _run(self, slot: Slot, rows: Array) -> Run:
         segment = slot.segment
         self.count_served(len(rows), slot)
+        self._served += len(rows)
         block = CachedBlock(self, slot, 0, len(segment.ids))
         return Run(block, rows, segment.ids[rows], int(segment.sizes[rows].sum()))
 
@@ -278,11 +284,19 @@ class Collection:
             slot = self._slot(known.low if known else table.gap(doc_id)[0], ())
             table.credit -= slot.segment.weight if slot else 0
         else:
-            slot = self._slot(doc_id, ())
+            slot = self._slot(doc_id, ()) if known and self._may_patch(table, known) else None
         if slot is None or doc_id > slot.high:
             return None
         self._found[slot.low] = slot
         return slot
+
+    def _may_patch(self, table: Table, slot: Slot) -> bool:
+        """Return whether its lookups justify reading what others have written, and count that."""
+        count = len(distinct_ids(table.written(slot, self._slot_ts)))
+        own = max(self._expected, self._earned_for + self._served)
+        may_patch = self._patched_for_lookups + count <= FREE_PATCHED_ROWS + own
+        self._patched_for_lookups += count if may_patch else 0
+        return may_patch
 
     # ------------------------------------------------------------ segments
 

@@ -389,6 +389,17 @@ def test_small_tenant_reads_no_segment(tenants):
     assert before == (columns.served_total, columns.decoded_total)
 
 
+def test_small_tenant_does_not_read_what_a_large_one_has_written(tenants):
+    tenants.data("Set.sequence(1, 301).forEach(n => T(n * 6)!.update({shop: 2}))")
+    tenants.data("T.all().sum(.units)")
+    tenants.data("Set.sequence(0, 900).forEach(n => T(n * 2 + 1)!.update({units: 9}))")
+    decoded = tenants.world.columns.decoded_total
+
+    assert_same_as_plain(tenants, "T.all().sum(.units)", "@role/shop2")
+
+    assert tenants.world.columns.decoded_total - decoded < 320
+
+
 def test_many_groups_become_objects_only_if_they_are_returned(sales, monkeypatch):
     text = "T.all().groupBy(.at, {sum: Set.sum(.price)}).order(desc(.sum)).take(2).toArray()"
     expected, _ = assert_same_as_plain(sales, text)

@@ -10,12 +10,13 @@ import numpy as np
 from faunadb.errors import QueryError
 from faunadb.fql.executor.arrays import aggregation, ordering
 from faunadb.fql.executor.arrays.columns import (
+    Coded,
     Composite,
+    Results,
     Typed,
     Wide,
     by_slices,
     charge,
-    coded,
     distinct,
     joined_columns,
     slices,
@@ -58,11 +59,11 @@ def gathered(
 def objects(rt: Runtime, columns: dict[str, list[Any]]) -> WideBatch:
     """Return the objects with these fields, at the positions from 1."""
     rows = np.arange(len(next(iter(columns.values()))))
-    parts = []
+    parts: list[Wide] = []
     for values in columns.values():
         rt.charge(len(values) >> 3)
-        part = coded(values, rows)
-        parts.append(Typed(array) if (array := part.scalars()) else part)
+        pool = Results(Column(values))
+        parts.append(Typed(array) if (array := pool.scalars()) else Coded(pool, rows))
     return _Batch(Composite(parts, list(columns)), Ids(rows + 1), int)
 
 
