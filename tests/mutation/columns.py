@@ -18,6 +18,20 @@ MUTATIONS = (
         test=PAUSED,
     ),
     Mutation(
+        name="entries that the column cache replaces are not in the read set",
+        file="fql/lookups/operators.py",
+        old="            probe.skip(one.terms, one.lower, one.upper)\n",
+        new="            pass\n",
+        test=f"{REPORTS}::test_large_lookup_skips_most_entries_and_still_depends_on_them",
+    ),
+    Mutation(
+        name="column cache ignores the ends of a plan's range",
+        file="fql/lookups/cached.py",
+        old="            mask[undecided] = _by_value(rt, block, rest, one)\n",
+        new="            pass\n",
+        test=f"{REPORTS}::test_large_lookup_skips_most_entries_and_still_depends_on_them",
+    ),
+    Mutation(
         name="column cache survives a snapshot",
         file="node/state/applied.py",
         old="        self.columns.clear()\n",

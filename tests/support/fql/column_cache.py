@@ -40,7 +40,7 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (row_blocks, "RUN_ROWS_MAX", (5, 1000)),
         (operators, "CACHED_FROM_ENTRIES", (0, 0, 3)),
         (matches, "ENTRIES_PER_SEGMENT", (0, 0, 1)),
-        (aggregates, "MANY_GROUPS", (0, 0, 3)),
+        (aggregates, "MANY_GROUPS", (0, 0, 512)),
         (aggregates, "JOINED_ROWS", (20, 1000)),
     ):
         patch.setattr(module, name, rng.choice(sizes))

@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import repeat
 from operator import gt, lt
-from typing import Any, cast
+from typing import Any
 
 from faunadb.fql.executor.groups import DistinctValues, Groups
 from faunadb.fql.executor.percentiles import RUN_VALUES, Sample
@@ -31,7 +31,7 @@ GROUP_STEPS = 8  # Creating and sorting one field of a group.
 # are NaN or zeros of different sign.
 _ORDERED_TYPES = frozenset({int, Long, float, Time, Date})
 _RESULT_GROUPS = 512  # The groups whose results are built at a time.
-MANY_GROUPS = 24  # Even the first batch of a read can show this many.
+MANY_GROUPS = 512
 JOINED_ROWS = 256 * 1024
 _SUMMANDS = NUMBERS | {type(None)}
 Column = Sequence[Any]
@@ -249,8 +249,10 @@ class GroupTable:
         return list(map(self.__getitem__, range(len(self))))
 
 
-def _joined(rt: Runtime, batches: Iterable[Results], groups: Groups) -> Iterator[Results]:
-    """Join wide batches if there are many groups, so that each group is looked up less often."""
+def _joined(
+    rt: Runtime, batches: Iterable[Results], is_due: Callable[[], bool]
+) -> Iterator[Results]:
+    """Join wide batches while that `is_due`, so that each value is looked up less often."""
     held: list[WideBatch] = []
 
     def release() -> Iterator[WideBatch]:
@@ -259,8 +261,8 @@ def _joined(rt: Runtime, batches: Iterable[Results], groups: Groups) -> Iterator
         held.clear()
 
     for batch in batches:
-        is_due = isinstance(batch, WideBatch) and len(groups.keys) >= MANY_GROUPS
-        if (arrays := cast("WideBatch", batch).joined(rt, ()) if is_due else None) is not None:
+        arrays = batch.joined(rt, ()) if isinstance(batch, WideBatch) and is_due() else None
+        if arrays is not None:
             held.append(arrays)
         if arrays is None or sum(one.size for one in held) >= JOINED_ROWS:
             yield from release()
@@ -279,7 +281,13 @@ def aggregate_groups(
     groups = Groups(key, GROUP_STEPS * (1 + len(aggregates)))
     sizes = Count(key)
     accumulators = [_accumulator(kind, function) for _, kind, function in aggregates]
-    for batch in _joined(rt, batches, groups):
+
+    def has_many_values() -> bool:
+        count = len(groups.keys)  # Nearly all of the first keys differ if there are many groups.
+        is_counted = DistinctCount in map(type, accumulators)
+        return is_counted or count >= MANY_GROUPS or count > 0.9 * sum(sizes.counts)
+
+    for batch in _joined(rt, batches, has_many_values):
         if isinstance(batch, WideBatch):
             batch.aggregate(rt, groups, [sizes, *accumulators])
             continue
@@ -297,8 +305,8 @@ def aggregate_groups(
         some = order[start : start + _RESULT_GROUPS]
         rt.charge(len(some) * len(names))
         results = [one.results(rt, some) for one in (sizes, *accumulators)]
-        for column, values in zip(
+        for column, added in zip(
             found, [map(groups.keys.__getitem__, some), *results], strict=True
         ):
-            column.extend(values)
+            column.extend(added)
     return GroupTable(dict(zip(names, found, strict=True)))

@@ -158,7 +158,8 @@ def _number(field: Scalars, bound: Any) -> float | None:
     """Return a bound in the unit of `field.data`, or None if it has another kind of type."""
     if field.kind in (int, float) and type(bound) in (int, float):
         return math.inf if math.isnan(bound) else bound
-    return bound._key if type(bound) is field.kind in (Time, Date) else None  # noqa: SLF001
+    is_alike = field.kind in (Time, Date) and type(bound) is field.kind
+    return bound._key if is_alike else None  # noqa: SLF001
 
 
 def _by_value(rt: Runtime, block: CachedBlock, rows: Array, constraint: Constraint) -> Mask:

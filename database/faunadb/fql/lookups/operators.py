@@ -188,7 +188,7 @@ class PlanOperators:
         new_rival = cache(lambda: _CacheRival(rt, reading, new_scan().documents(rt), [plan]))
 
         def rest(done: array[int], is_covered: bool) -> Operator | None:
-            if len(done) < CACHED_FROM_ENTRIES:
+            if len(done) < CACHED_FROM_ENTRIES // 4:  # Scattered documents cost more than entries.
                 return None
             lookup = new_scan().documents(rt)
             if not is_covered:

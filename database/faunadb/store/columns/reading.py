@@ -290,9 +290,9 @@ class Collection:
         self._found[slot.low] = slot
         return slot
 
-    def _may_patch(self, table: Table, slot: Slot) -> bool:
+    def _may_patch(self, table: Table, known: Slot) -> bool:
         """Return whether its lookups justify reading what others have written, and count that."""
-        count = len(distinct_ids(table.written(slot, self._slot_ts)))
+        count = len(distinct_ids(table.written(known, self._slot_ts)))
         own = max(self._expected, self._earned_for + self._served)
         may_patch = self._patched_for_lookups + count <= FREE_PATCHED_ROWS + own
         self._patched_for_lookups += count if may_patch else 0

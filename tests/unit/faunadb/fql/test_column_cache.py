@@ -97,6 +97,7 @@ GRAMMAR = {
         "<set>.percentile(0.9, d => <number>)",
         *["<set>.groupBy(d => <value>, {x: <aggregate>, y: <aggregate>}).toArray()"] * 4,
         "<set>.groupBy(d => <value>, {x: <aggregate>}).order(desc(.x), .count).take(4).toArray()",
+        "<set>.groupBy(d => [<value>, <value>], {x: <aggregate>}).toArray()",
         "<set>.groupBy(d => <value>).where(.count > 1).map(.key).reverse().pageSize(3)",
         "<set>.groupBy(d => <value>, {x: Set.sum(d => <number>)}).sum(.x)",
         "<set>.map(d => <value>).distinct().toArray()",

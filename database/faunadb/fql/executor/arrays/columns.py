@@ -176,6 +176,20 @@ class Coded(Wide):
             mask |= self.codes == code
         return mask
 
+    def joined(self, later: Sequence[Wide]) -> Wide | None:
+        if (found := super().joined(later)) is not None:
+            return found
+        values: list[Any] = []
+        codes = []
+        for part in (self, *later):
+            rows, own = distinct(part.keys())
+            if len(rows) > control.BATCH_ROWS or type(part) is not Coded:
+                return None
+            codes.append(own + len(values))
+            values += part.take(rows.tolist()).values()
+        is_plain = set(map(type, values)) <= _HASHED_KINDS
+        return coded(values, np.concatenate(codes)) if is_plain else None
+
     def keys(self) -> list[Array]:
         return [self.codes]
 

@@ -131,7 +131,7 @@ class _References(Typed):
         array = (
             combined([self.array, *arrays], np.concatenate) if len(arrays) == len(later) else None
         )
-        return array and _References(origin, array)
+        return None if array is None else _References(origin, array)
 
     def nulls(self) -> Mask | None:
         return None  # A document that is missing counts as null.
