@@ -45,6 +45,7 @@ LARGE_BYTES = 128 * 1024
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
 _PATCH_BLOCK_BYTES = 16 * 1024
 _SCATTERED_ROWS_MAX = 4  # Such short runs of large values are quicker to read from the store.
+_RUN_BYTES_MAX = 1024 * 1024  # of a segment for lookups, which several queries can build at once
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
 _NO_RANGE = 0, -1  # The bounds of a slot with only some documents, in the order of their lookups.
 _TRANSIENT_BYTES_MAX = 128 * 1024  # Only the growth of the process limits a read of this size.
@@ -87,7 +88,7 @@ class Collection:
         self._head = keys.collection_prefix(buffer.scope, coll.id)
         self._names: dict[str, None] = {}  # The fields that the query has used.
         self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
-        self._advance = 0  # The credit for lookups that it has yet to make.
+        self._advance = 0  # The documents that it may scan for the lookups that it has yet to make.
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
         self._earned_for = 0
         self._version = max((one.before_us for one in coll.migrations), default=0)
@@ -178,14 +179,6 @@ class Collection:
             self._is_known = True
         self._advance = 2 * SCANNED_PER_LOOKUP * count
 
-    def _draw_advance(self, table: Table, known: Slot | None) -> None:
-        """Give the table the credit for a missing segment or field, if this read has that much."""
-        is_missing = not (known and known.segment.fields.keys() >= self._names.keys())
-        lacking = (known.segment.weight if known else segments.ROWS_MAX) - table.credit
-        if is_missing and 0 < lacking <= self._advance:
-            table.credit += lacking
-            self._advance -= lacking
-
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """See `CachedCollection.find`."""
         wanted = np.array(ids)
@@ -220,7 +213,7 @@ class Collection:
         elif self._earned_for < LARGE_ROWS:
             return None
         with self.meter.caching():
-            rows = self._rows(self._versions(wanted, []), self._names, is_limited=True)
+            rows = self._rows(self._versions(wanted, []), self._names, _RUN_BYTES_MAX)
             segment = rows.segment(0, self.meter.check_time)
         assert np.array_equal(rows.ids, wanted[: len(rows.ids)]), "each live entry has a document"
         self._add_credit(segment.weight)
@@ -264,19 +257,20 @@ class Collection:
             return None
         self._names.update(dict.fromkeys(names))
         known = table.slot_of(doc_id)
-        self._draw_advance(table, known)
         slot = known and self._found.get(known.low)
         if slot and doc_id <= slot.high and slot.segment.fields.keys() >= self._names.keys():
             return slot
         if not self._is_complete(known):
-            if table.fills_count or table.credit < (
-                known.segment.weight if known else segments.ROWS_MAX
-            ):
+            lacking = (known.segment.weight if known else segments.ROWS_MAX) - table.credit
+            if table.fills_count or lacking > max(0, self._advance):
                 return None
             if known is None and not self.cache.make_room(table, table.slot_bytes):
                 return None
             slot = self._slot(known.low if known else table.gap(doc_id)[0], ())
-            table.credit -= slot.segment.weight if slot else 0
+            if slot and lacking > 0:
+                self._advance -= max(1, len(slot.segment.ids))
+            elif slot:
+                table.credit -= slot.segment.weight
         else:
             slot = self._slot(doc_id, ())
         if slot is None or doc_id > slot.high:
@@ -329,7 +323,7 @@ class Collection:
         expiries: list[int] = []
         names = list(self._names)[:SELECTED_FIELDS_MAX]
         with table.filling(), self.meter.caching():
-            rows = self._rows(self._stored(low, high, expiries), names, is_limited=True)
+            rows = self._rows(self._stored(low, high, expiries), names, segments.BYTES_MAX)
             segment = rows.segment(max(expiries, default=0), self.meter.check_time)
         slot = Slot(low, rows.ids[-1] if rows.is_full else high, self._slot_ts, segment)
         table.slot_bytes = slot.size_bytes
@@ -354,7 +348,7 @@ class Collection:
             with self.meter.caching():
                 expiries: list[int] = []
                 rows = self._rows(
-                    self._versions(changed, expiries), segment.fields, is_limited=True
+                    self._versions(changed, expiries), segment.fields, segments.BYTES_MAX
                 )
                 if rows.is_full or segment.exceeds(2):
                     self.cache.remove(table, slot)
@@ -390,7 +384,7 @@ class Collection:
                 blocks = self._stored(slot.low, slot.high, [])
             else:
                 blocks = self._versions(segment.ids, [])
-            rows = self._rows(blocks, missing, is_limited=False)
+            rows = self._rows(blocks, missing, None)
             assert np.array_equal(rows.ids, segment.ids), "the cache has missed a write"
             fields = segment.fields | rows.fields(self.meter.check_time)
         slot = slot._replace(segment=segment.with_fields(fields))
@@ -399,14 +393,16 @@ class Collection:
             self.cache.store(table, slot)
         return slot
 
-    def _rows(self, blocks: Iterable[LiveBlock], names: Iterable[str], *, is_limited: bool) -> Rows:
+    def _rows(
+        self, blocks: Iterable[LiveBlock], names: Iterable[str], bytes_max: int | None
+    ) -> Rows:
         rows = Rows(self._decoder(tuple(names)), self._reserve)
         for block in blocks:
             if block.keys:
                 rows.add(block)
             self.cache.decoded_total += len(block)
             self.meter.release()
-            if is_limited and rows.is_full:
+            if bytes_max and (rows.is_full or rows.stored_bytes >= bytes_max):
                 break
         return rows
 
