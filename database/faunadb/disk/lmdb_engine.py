@@ -59,7 +59,6 @@ from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateI
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.blocks import (
     BLOCK_BYTES_MAX,
-    BLOCK_PAIRS_MAX,
     Block,
     BlockSource,
     growing_blocks,
@@ -328,7 +327,9 @@ class LmdbReader(BlockSource):
     ) -> Iterator[Block]:
         end = AFTER_ALL_KEYS if end is None else end
         blocks = _scan_blocks(proxy(self._txn), start, end, count, bytes_max)
-        if self._file is None or (bytes_max < BLOCK_BYTES_MAX and count < BLOCK_PAIRS_MAX):
+        if self._file is None or (
+            bytes_max < BLOCK_BYTES_MAX and 2 * count < READ_AHEAD_FROM_PAIRS
+        ):
             yield from blocks
             return
         if bytes_max < BLOCK_BYTES_MAX:  # It may end after any block, so it keeps no window.

@@ -36,6 +36,7 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (ordering, "RANKED_VALUES_MAX", (2, 2048, 2048)),
         (row_blocks, "CACHED_FROM_LOOKUPS", (0, 3)),
         (row_blocks, "RUN_WEIGHT_MIN", (0, 0, 3)),
+        (reading, "VECTOR_RUN_MIN", (0, 0, 3)),
         (row_blocks, "RUN_ROWS_MAX", (5, 1000)),
         (operators, "CACHED_FROM_ENTRIES", (0, 0, 3)),
         (matches, "ENTRIES_PER_SEGMENT", (0, 0, 1)),

@@ -44,7 +44,7 @@ LARGE_ROWS = 1024
 LARGE_BYTES = 128 * 1024
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
 _PATCH_BLOCK_BYTES = 16 * 1024
-_SCATTERED_ROWS_MAX = 4  # Such short runs of large values are quicker to read from the store.
+VECTOR_RUN_MIN = 32  # Fewer vectors of a segment are quicker to read from the store, with the next.
 _RUN_BYTES_MAX = 1024 * 1024  # of a segment for lookups, which several queries can build at once
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
 _NO_RANGE = 0, -1  # The bounds of a slot with only some documents, in the order of their lookups.
@@ -165,12 +165,12 @@ class Collection:
         """
         if total >= LARGE_ROWS > self._earned_for:
             self._create_table()
-        self._add_credit(total - self._earned_for)
+        self._add_credit(SCANNED_PER_LOOKUP * (total - self._earned_for))
         self._earned_for = total
 
     def _add_credit(self, weight: int) -> None:
         if (table := self._table()) is not None:
-            table.credit = min(table.credit + SCANNED_PER_LOOKUP * weight, 2 * segments.ROWS_MAX)
+            table.credit = min(table.credit + weight, 2 * segments.ROWS_MAX)
 
     def expect(self, count: int) -> None:
         """See `CachedCollection.expect`."""
@@ -205,10 +205,8 @@ class Collection:
         wanted = np.array(ids)
         if (slot := self._slot_with(ids[0], ())) is not None:
             (others,) = ((wanted < slot.low) | (wanted > slot.high)).nonzero()
-            count = others[0] if len(others) else len(ids)
-            fields = map(slot.segment.fields.get, self._names)
-            is_scattered = count <= _SCATTERED_ROWS_MAX and len(others) > _SCATTERED_ROWS_MAX
-            if not (is_scattered and Omitted in map(type, fields)):
+            count = int(others[0]) if len(others) else len(ids)
+            if not (len(others) and self._is_too_short(slot, count)):
                 return self._run(slot, _rows_of(slot, wanted[:count]))
         elif self._earned_for < LARGE_ROWS:
             return None
@@ -216,7 +214,8 @@ class Collection:
             rows = self._rows(self._versions(wanted, []), self._names, _RUN_BYTES_MAX)
             segment = rows.segment(0, self.meter.check_time)
         assert np.array_equal(rows.ids, wanted[: len(rows.ids)]), "each live entry has a document"
-        self._add_credit(segment.weight)
+        if slot is None:  # A seek costs more than a scan, but the bytes cost the same.
+            self._add_credit(max(SCANNED_PER_LOOKUP * len(rows.ids), segment.weight))
         return self._run(Slot(*_NO_RANGE, self._slot_ts, segment), np.arange(len(rows.ids)))
 
     def matching_run(
@@ -233,8 +232,16 @@ class Collection:
             is_match &= is_equal
         rows = is_match.nonzero()[0][:count]
         assert segment.ids[rows[:1]].tolist() == [first], "each live entry has a document"
+        if self._is_too_short(slot, len(rows)):
+            return None
         self.record_expiries(segment, rows)
         return self._run(slot, rows)
+
+    def _is_too_short(self, slot: Slot, count: int) -> bool:
+        used = map(slot.segment.fields.get, self._names)
+        return count < VECTOR_RUN_MIN and any(
+            type(one) is Omitted and one.matrix is not None for one in used
+        )
 
     def record_expiries(self, segment: segments.Segment, rows: Array) -> None:
         if segment.expiries is not None and self._past is None:

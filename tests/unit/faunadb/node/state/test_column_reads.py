@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 
+from faunadb.fql.executor.batches import control
 from faunadb.node.overload.costs import CEILING_S
 from faunadb.node.overload.pauses import EXTRA_S_MAX, FIRST_TURN_S, Evaluations
 from faunadb.node.query import metered_reader
@@ -256,11 +257,12 @@ def test_cancelled_fill_releases_those_that_wait_and_leaves_its_segments(monkeyp
     assert DOCUMENTS <= world.cache.decoded_total <= DOCUMENTS + 2 * segments.ROWS_MAX
 
 
-@pytest.mark.parametrize("text", [SUM])
+@pytest.mark.parametrize("text", [SUM, "T.byKind(1).sum(.b)"])
 @pytest.mark.usefixtures("small_cache")
 def test_report_without_room_stays_on_the_event_loop_however_long_it_waits_for_pages(
     monkeypatch, text
 ):
+    monkeypatch.setattr(control, "BATCH_ROWS", control.BATCH_ROWS_MIN)
     leader = leader_with(100)
     leader.state.columns.bytes_max = lambda: 2000
     waits_s = [0.0]
