@@ -339,7 +339,7 @@ def searches(member: MemberProcess, options: argparse.Namespace) -> Iterator[Row
     normal = np.random.default_rng(1)
 
     def random_vector() -> Array:
-        return normal.standard_normal(int(options.dimensions), np.float32)
+        return normal.standard_normal(size=int(options.dimensions), dtype=np.float32)
 
     def passages(numbers: Iterable[int]) -> list[Passage]:
         return [Passage(number, random_org(rng), random_vector()) for number in numbers]

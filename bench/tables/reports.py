@@ -8,6 +8,7 @@ from bench.tables.markdown import Row, table
 
 RESULTS = results.FOLDER / "reports.json"
 PEERS = {"postgresql": "PostgreSQL", "duckdb": "DuckDB"}
+CALLERS = {"server": "", "large": ", a large tenant", "small": ", a small tenant"}
 
 
 def sections() -> dict[str, str]:
@@ -21,24 +22,31 @@ def sections() -> dict[str, str]:
 def speedups(parts: results.Results) -> Iterator[tuple[str, dict[str, float]]]:
     """Yield the rows of the summary: a title, and each other system's CPU time divided by ours."""
     for size in parts["reports"]["sizes"]:
-        title = f"Median of ten reports on {size['size']:,} documents (CPU time)"
+        title = f"Median of ten reports on {size['size']:,} documents{_caller(size)} (CPU time)"
         yield title, {name: 1 / size["median_ratio"][peer] for peer, name in PEERS.items()}
     queries = (query for size in parts["reports"]["sizes"] for query in size["queries"])
     worst = max(queries, key=lambda query: query["ratio"]["postgresql"])
     title = "The worst of those reports (CPU time)"
     yield title, {name: 1 / worst["ratio"][peer] for peer, name in PEERS.items()}
     for size in parts["vectors"]["sizes"]:
-        title = f"Exact search in {size['size']:,} vectors (CPU time)"
+        title = f"Exact search in {size['size']:,} vectors{_caller(size)} (CPU time)"
         yield title, {"PostgreSQL": 1 / size["median_ratio"]["pgvector"]}
 
 
+def _caller(size: results.Part) -> str:
+    return CALLERS[size.get("caller", "server")]
+
+
 def _times(part: results.Part, title: str, peers: dict[str, str]) -> Iterator[Row]:
-    """Yield the CPU times of each query at each size, and the median ratio to each peer."""
-    sizes = part["sizes"]
-    columns = ((f"{each['size']:,}: faunadb", *peers.values()) for each in sizes)
+    """Yield each caller's CPU times at each size, and the median ratio to each peer."""
+    callers: dict[str, list[results.Part]] = {}
+    for size in part["sizes"]:
+        callers.setdefault(_caller(size), []).append(size)
+    columns = ((f"{each['size']:,}: faunadb", *peers.values()) for each in callers[min(callers)])
     yield title, *chain.from_iterable(columns)
-    for runs in zip(*(each["queries"] for each in sizes), strict=True):
-        times_ms = (run["cpu_ms"][system] for run in runs for system in ("faunadb", *peers))
-        yield runs[0]["name"], *(f"{each:,.0f}" for each in times_ms)
-    ratios = (["", *(f"{each['median_ratio'][peer]:.2f}" for peer in peers)] for each in sizes)
-    yield "Median ratio of faunadb's time", *chain.from_iterable(ratios)
+    for caller, sizes in callers.items():
+        for runs in zip(*(each["queries"] for each in sizes), strict=True):
+            times_ms = (run["cpu_ms"][system] for run in runs for system in ("faunadb", *peers))
+            yield runs[0]["name"] + caller, *(f"{each:,.0f}" for each in times_ms)
+        ratios = (["", *(f"{each['median_ratio'][peer]:.2f}" for peer in peers)] for each in sizes)
+        yield f"Median ratio of faunadb's time{caller}", *chain.from_iterable(ratios)

@@ -51,6 +51,10 @@ class CachedCollection(Protocol):
         """Count the `total` weight of this read's lookups towards filling the cache."""
         ...
 
+    def is_small_part(self, count: int) -> bool:
+        """Return whether so few documents are quicker to look up than patching the segments."""
+        ...
+
     def expect(self, count: int) -> None:
         """Let this read fill the cache at up to twice the cost of `count` lookups that follow."""
         ...

@@ -198,10 +198,13 @@ class DocumentLookup:
                 yield from self.find(some)
                 start += len(some)
 
-    def segment(self, doc_id: int, names: Iterable[str]) -> Any:
+    def is_small_part(self, count: int) -> bool:
         assert self._open_cached is not None
         self._cached = self._cached or self._open_cached()
-        return self._cached.segment(doc_id, names)
+        return self._cached.is_small_part(count)
+
+    def segment(self, doc_id: int, names: Iterable[str]) -> Any:
+        return self._cached and self._cached.segment(doc_id, names)
 
     def cached_field(self, ids: Sequence[int], name: str) -> tuple[Column, list[int]] | None:
         """Return the result of `CachedCollection.find`, once the reader has shown to be large."""

@@ -48,6 +48,8 @@ class Matches:
 
     def overtake(self, entries: int) -> bool:
         """Test the segments that this many entries pay for, and return whether that was all."""
+        if self._next_id is None or self._documents.is_small_part(entries):
+            return False
         while self._next_id is not None and len(self._blocks) * ENTRIES_PER_SEGMENT <= entries:
             block = self._documents.segment(self._next_id, self._names)
             self._next_id = block.last_id + 1 if block is not None and self._add(block) else None

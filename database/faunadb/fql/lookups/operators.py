@@ -330,7 +330,11 @@ class _CacheRival:
 
     def has_won(self, entries: int) -> bool:
         """Let it catch up with that many entries of each plan."""
-        return self._matches is not None and self._matches.overtake(entries - CACHED_FROM_ENTRIES)
+        return (
+            self._matches is not None
+            and entries >= CACHED_FROM_ENTRIES
+            and self._matches.overtake(entries)
+        )
 
     def count(self) -> int:
         assert self._matches is not None

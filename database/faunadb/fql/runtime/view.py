@@ -131,6 +131,10 @@ class DocumentLookup(Protocol):
         """Yield the documents with `ids`, which come from an index at the same time."""
         ...
 
+    def is_small_part(self, count: int) -> bool:
+        """Return whether the column cache has far more documents. This precedes `segment`."""
+        ...
+
     def segment(self, doc_id: int, names: Iterable[str]) -> CachedBlock | None:
         """Return the cached documents around an ID with the fields `names`, and record no read."""
         ...

@@ -44,6 +44,7 @@ LARGE_ROWS = 1024
 LARGE_BYTES = 128 * 1024
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
 FREE_PATCHED_ROWS = 256  # Lookups bring this many documents up to date, and one for each of theirs.
+SMALL_PART = 128  # Lookups of less than one in this many documents are quicker than patches.
 _PATCH_BLOCK_BYTES = 16 * 1024
 VECTOR_RUN_MIN = 32  # Fewer vectors of a segment are quicker to read from the store, with the next.
 _RUN_BYTES_MAX = 1024 * 1024  # of a segment for lookups, which several queries can build at once
@@ -176,6 +177,11 @@ class Collection:
         if (table := self._table()) is not None:
             table.credit = min(table.credit + weight, 2 * segments.ROWS_MAX)
 
+    def is_small_part(self, count: int) -> bool:
+        """See `CachedCollection.is_small_part`."""
+        slots = table.slots if (table := self._table()) else ()
+        return count * SMALL_PART < sum([len(slot.segment.ids) for slot in slots])
+
     def expect(self, count: int) -> None:
         """See `CachedCollection.expect`."""
         if count >= LARGE_ROWS:
@@ -294,6 +300,8 @@ class Collection:
     def _may_patch(self, table: Table, known: Slot) -> bool:
         """Return whether its lookups justify reading what others have written, and count that."""
         count = len(distinct_ids(table.written(known, self._slot_ts)))
+        if count and self._expected and self.is_small_part(self._expected):
+            return False
         own = max(self._expected, self._earned_for + self._served)
         may_patch = self._patched_for_lookups + count <= FREE_PATCHED_ROWS + own
         self._patched_for_lookups += count if may_patch else 0
