@@ -20,7 +20,7 @@ from faunadb.model.arrays.scalars import Array, Scalars
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.value_codec import decode_value
 from faunadb.model.values import LONG_MAX, Value
-from faunadb.store.cache_ports import CachingView, Run
+from faunadb.store.cache_ports import ROW_BYTES, CachingView, Run
 from faunadb.store.columns import segments
 from faunadb.store.columns.cache import ColumnCache, Slot, Table, distinct_ids
 from faunadb.store.columns.segments import NEVER, Rows
@@ -43,12 +43,13 @@ from faunadb.store.writes.buffer import Buffer
 LARGE_ROWS = 1024
 LARGE_BYTES = 128 * 1024
 SCANNED_PER_LOOKUP = 4  # A scan of this many documents costs as much as finding one by its ID.
+FREE_PATCHED_ROWS = 256  # Lookups bring this many documents up to date, and one for each of theirs.
 _PATCH_BLOCK_BYTES = 16 * 1024
 VECTOR_RUN_MIN = 32  # Fewer vectors of a segment are quicker to read from the store, with the next.
 _RUN_BYTES_MAX = 1024 * 1024  # of a segment for lookups, which several queries can build at once
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
 _NO_RANGE = 0, -1  # The bounds of a slot with only some documents, in the order of their lookups.
-_TRANSIENT_BYTES_MAX = 128 * 1024  # Only the growth of the process limits a read of this size.
+_TRANSIENT_BYTES_MAX = 128 * 1024
 
 
 class CacheReads:
@@ -89,6 +90,9 @@ class Collection:
         self._names: dict[str, None] = {}  # The fields that the query has used.
         self._found: dict[int, Slot] = {}  # The slots that lookups have used, by their `low`.
         self._advance = 0  # The documents that it may scan for the lookups that it has yet to make.
+        self._expected = 0  # The lookups that it has announced.
+        self._served = 0  # The documents that its runs have had.
+        self._patched_for_lookups = 0
         self._decoders: dict[tuple[str, ...], FieldDecoder] = {}
         self._earned_for = 0
         self._version = max((one.before_us for one in coll.migrations), default=0)
@@ -177,6 +181,7 @@ class Collection:
         if count >= LARGE_ROWS:
             self._create_table()
             self._is_known = True
+        self._expected = count
         self._advance = 2 * SCANNED_PER_LOOKUP * count
 
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
@@ -255,6 +260,7 @@ class Collection:
     def _run(self, slot: Slot, rows: Array) -> Run:
         segment = slot.segment
         self.count_served(len(rows), slot)
+        self._served += len(rows)
         block = CachedBlock(self, slot, 0, len(segment.ids))
         return Run(block, rows, segment.ids[rows], int(segment.sizes[rows].sum()))
 
@@ -279,11 +285,19 @@ class Collection:
             elif slot:
                 table.credit -= slot.segment.weight
         else:
-            slot = self._slot(doc_id, ())
+            slot = self._slot(doc_id, ()) if known and self._may_patch(table, known) else None
         if slot is None or doc_id > slot.high:
             return None
         self._found[slot.low] = slot
         return slot
+
+    def _may_patch(self, table: Table, slot: Slot) -> bool:
+        """Return whether its lookups justify reading what others have written, and count that."""
+        count = len(distinct_ids(table.written(slot, self._slot_ts)))
+        own = max(self._expected, self._earned_for + self._served)
+        may_patch = self._patched_for_lookups + count <= FREE_PATCHED_ROWS + own
+        self._patched_for_lookups += count if may_patch else 0
+        return may_patch
 
     # ------------------------------------------------------------ segments
 
@@ -466,12 +480,22 @@ class Collection:
         """Yield the stored version of each of some visible documents."""
         return chain.from_iterable(self._versions(ids, []))
 
-    def stored_field(self, ids: Array, name: str) -> list[Value]:
-        """Read a field that the cache omits, for some visible documents."""
+    def stored_field(self, ids: Array, name: str, size_bytes: int, array: Omitted) -> list[Value]:
+        """Read a field that the cache omits, for some visible documents of `size_bytes`.
+
+        Only the growth of the process limits a small read, or a batch of embeddings as `Bytes`.
+        """
+        is_embedding = array.matrix is not None
+        is_exempt = size_bytes <= (segments.BYTES_MAX if is_embedding else _TRANSIENT_BYTES_MAX)
         decoder = self._decoder((name,))
-        return [
-            value for block in self._versions(ids, []) for value in decoder.all_columns(block)[0]
-        ]
+        values: list[Value] = []
+        with self.meter.caching() if is_exempt else nullcontext():
+            for block in self._versions(ids, []):
+                values += (column := decoder.all_columns(block)[0])
+                if is_exempt and is_embedding and set(map(type, column)) == {bytes}:
+                    self.meter.release()
+        self.meter.credit(size_bytes // ROW_BYTES if is_embedding else 0)  # for scoring them
+        return values
 
     def has_used(self, name: str) -> bool:
         return name in self._names
@@ -539,11 +563,9 @@ class CachedBlock:
     def field(self, name: str, places: Sequence[int]) -> list[Value] | None:
         if not isinstance(array := self.array(name), Omitted):
             return self._collection.values(array, self._rows_at(places))
-        collection = self._collection
         rows = self._rows_at(places)
-        is_small = self.slot.segment.sizes[rows].sum() <= _TRANSIENT_BYTES_MAX
-        with collection.meter.caching() if is_small else nullcontext():
-            return collection.stored_field(self.id_array()[rows], name)
+        size_bytes = int(self.slot.segment.sizes[rows].sum())
+        return self._collection.stored_field(self.id_array()[rows], name, size_bytes, array)
 
     def rows(self, places: Sequence[int]) -> Iterable[Pair | None]:
         return self._collection.stored_rows(self.id_array()[self._rows_at(places)])
