@@ -487,7 +487,9 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
         score = rng.choice(["Math.similarity(d.v, q)", "Math.similarity(q, d.v)"])
         score = rng.choice([
             "{0}", "{0}", "(1 - {0})", "({0} * d.i + 0.5 * d.k)", "(1e15 + {0})", "({0} * {0})",
-            "(1e-320 * {0})", "({0} - 1e300 * 1e300 * d.i)", "({0} + d.s)",
+            "(1e-320 * {0})", "({0} - 1e300 * 1e300 * d.i)", "({0} + d.s)", "(-{0})",
+            "({0} / 0.01)", "({0} / d.i)", "(1 / {0})", "Math.round({0}, 2)", "Math.round({0}, 0)",
+            "Math.abs({0})",
         ]).format(score)  # fmt: skip
         source = rng.choice([
             "T.all()", "T.where(.v != null)", "T.where(.i == 1 && .v != null)",
@@ -499,6 +501,7 @@ def test_vector_search_matches_the_plain_evaluator(seed, mode):
             f"{source}.map(d => {{id: d.id, x: {score}}}).order(desc(.x)).take(3).toArray()",
             f"{source}.where(d => {score} >= 0.9999999999999).count()",
             f"{source}.max(d => {score})",
+            f"{source}.groupBy(.i, {{x: Set.min(d => {score})}}).toArray()",
         ])  # fmt: skip
         with cached(rng, mode):
             value = rng.choice([vector()] * 8 + ["null"])

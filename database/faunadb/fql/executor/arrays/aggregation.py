@@ -33,6 +33,7 @@ from faunadb.fql.executor.arrays.columns import (
     slices,
 )
 from faunadb.fql.executor.arrays.ordering import scalar_ranks
+from faunadb.fql.executor.arrays.similarity import Estimated
 from faunadb.fql.executor.groups import Groups
 from faunadb.fql.runtime.columns import Column
 from faunadb.fql.runtime.state import Runtime
@@ -117,6 +118,8 @@ def _add(rt: Runtime, accumulator: Accumulator, grouped: Grouped, column: Wide) 
             return _collect(rt, accumulator, grouped, scalars)
         case Minimum() if isinstance(column, Typed):
             rows = _best_rows(accumulator, grouped, column.array)
+        case Minimum() if isinstance(column, Estimated):
+            rows = column.may_be_best(grouped.codes, is_greatest=accumulator.is_greatest)
         case DistinctCount() if len(grouped.numbers) * _RUN_ROWS_MIN <= column.size:
             return _collect_distinct(rt, accumulator, grouped, column)
     if rows is None and isinstance(accumulator, Minimum | DistinctCount):

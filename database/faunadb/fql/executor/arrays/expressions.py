@@ -27,7 +27,7 @@ from faunadb.fql.executor.arrays.columns import (
     varying,
 )
 from faunadb.fql.executor.arrays.documents import Ids, Rows
-from faunadb.fql.executor.arrays.similarity import Estimated, combined, estimated
+from faunadb.fql.executor.arrays.similarity import Estimated, combined, estimated, rounded
 from faunadb.fql.executor.batches.calls import Memo, invoke
 from faunadb.fql.executor.batches.documents import documents_of
 from faunadb.fql.executor.column_functions import nulls, operate
@@ -177,6 +177,8 @@ def _unary(rt: Runtime, frame: _Frame, node: nodes.Unary) -> Operand:
     operand = evaluate(rt, frame, node.operand)
     if node.operator == "!" and isinstance(operand, Wide):
         return booleans(~truth(operand))
+    if node.operator == "-" and (negated := combined(rt, "*", operand, Repeated(-1, frame.size))):
+        return negated
 
     def apply(places: list[int]) -> Column:
         return narrow.each(partial(unary, rt, node.operator), [operand.take(places)], len(places))
@@ -398,9 +400,15 @@ def _math(
 ) -> Wide | None:
     if type(this) is not Repeated or type(this.value) is not Module or this.value.name != "Math":
         return None
+    module = this.value
+
+    def call(*values: Any) -> Any:
+        return STATICS["Math"][name](rt, module, values)
+
     if name == "similarity":
-        method, module = STATICS["Math"][name], this.value
-        return estimated(rt, arguments, lambda *values: method(rt, module, values), memo)
+        return estimated(rt, arguments, call, memo)
+    if name == "round" and (estimate := rounded(arguments, call)):
+        return estimate
     if name in kernels.ROUNDINGS and len(arguments) == 1 and type(arguments[0]) is Typed:
         return kernels.rounded(name, arguments[0].array)
     return None

@@ -28,6 +28,7 @@ SCORED_ELEMENTS = 12_288  # Of the vectors that are decoded or scored at a time.
 _ESTIMATED_PER_STEP = 2048  # elements
 _SCORED_PER_STEP = 64
 _ROUNDING = 2.0**-48  # Many times the relative error of an operation on Doubles.
+_DIGITS_MAX = 15
 _TINY = 1e-100  # A margin is never so small that it underflows.
 _GATHERED_SHARE_MAX = 0.7  # For more of the rows, multiplying all is faster than copying those.
 
@@ -62,6 +63,13 @@ class Estimated(Wide):
 
     def nulls(self) -> Mask | None:
         return np.zeros(self.size, bool)
+
+    def may_be_best(self, groups: Array, *, is_greatest: bool) -> Array:
+        """Return the rows that can have the least or the greatest value of their group."""
+        numbers = -self.estimates if is_greatest else self.estimates
+        limits = np.full(groups.max() + 1, np.inf)
+        np.minimum.at(limits, groups, numbers + self.margins)
+        return (numbers - self.margins <= limits[groups]).nonzero()[0]
 
     def compared(self, name: str, bound: float, *, is_left: bool) -> Mask:
         """Return the results of a comparison with a finite number."""
@@ -149,23 +157,42 @@ def estimated(
 
 
 def combined(rt: Runtime, name: str, left: Operand, right: Operand) -> Estimated | None:
-    """Return the sum, difference or product of an estimate and moderate numbers, or None."""
-    if name not in ("+", "-", "*") or Estimated not in (type(left), type(right)):
+    """Return the result of arithmetic on an estimate and moderate numbers, or None."""
+    if name not in ("+", "-", "*", "/") or Estimated not in (type(left), type(right)):
         return None
     if (first := _bounded(left)) is None or (second := _bounded(right)) is None:
         return None
     (a, a_margin, a_max), (b, b_margin, b_max) = first, second
     if name == "*":
         margin, largest = a_max * b_margin + b_max * a_margin, a_max * b_max
-    else:
+    elif name != "/":
         margin, largest = a_margin + b_margin, a_max + b_max
+    elif type(right) is not Estimated and (b_min := np.abs(b).min()) > _TINY:
+        margin, largest = a_margin / b_min, a_max / b_min
+    else:
+        return None
     with np.errstate(under="ignore"):
-        results = ARITHMETIC[name](a, b, dtype=np.float64)
+        results = a / b if name == "/" else ARITHMETIC[name](a, b, dtype=np.float64)
 
     def exact(places: Places, one: Operand, other: Operand) -> list[float]:
         return operate(rt, name, one.take(places), other.take(places)).values()
 
     return Estimated([left, right], exact, results, margin + _ROUNDING * (largest + margin))
+
+
+def rounded(arguments: list[Operand], call: Callable[..., float]) -> Estimated | None:
+    """Return the results of `call`, which is `Math.round`, for an estimate, or None."""
+    match arguments:
+        case [Estimated() as column, Repeated(value=digits)] if (
+            type(digits) is int and 0 <= digits <= _DIGITS_MAX
+        ):
+
+            def exact(places: Places, one: Operand) -> list[float]:
+                return [call(number, digits) for number in one.take(places).values()]
+
+            margins = column.margins + 10.0**-digits + _ROUNDING * np.abs(column.estimates)
+            return Estimated([column], exact, column.estimates, margins)
+    return None
 
 
 def _bounded(column: Operand) -> tuple[Array, Any, float] | None:
