@@ -20,7 +20,7 @@ from faunadb.model.arrays.scalars import Array, Scalars
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.value_codec import decode_value
 from faunadb.model.values import LONG_MAX, Value
-from faunadb.store.cache_ports import CachingView, Run
+from faunadb.store.cache_ports import ROW_BYTES, CachingView, Run
 from faunadb.store.columns import segments
 from faunadb.store.columns.cache import ColumnCache, Slot, Table, distinct_ids
 from faunadb.store.columns.segments import NEVER, Rows
@@ -50,7 +50,7 @@ VECTOR_RUN_MIN = 32  # Fewer vectors of a segment are quicker to read from the s
 _RUN_BYTES_MAX = 1024 * 1024  # of a segment for lookups, which several queries can build at once
 _RESERVED_BYTES_MAX = 64 * 1024 * 1024  # Copying more would stall the event loop.
 _NO_RANGE = 0, -1  # The bounds of a slot with only some documents, in the order of their lookups.
-_TRANSIENT_BYTES_MAX = 128 * 1024  # Only the growth of the process limits a read of this size.
+_TRANSIENT_BYTES_MAX = 128 * 1024
 
 
 class CacheReads:
@@ -488,12 +488,22 @@ class Collection:
         """Yield the stored version of each of some visible documents."""
         return chain.from_iterable(self._versions(ids, []))
 
-    def stored_field(self, ids: Array, name: str) -> list[Value]:
-        """Read a field that the cache omits, for some visible documents."""
+    def stored_field(self, ids: Array, name: str, size_bytes: int, array: Omitted) -> list[Value]:
+        """Read a field that the cache omits, for some visible documents of `size_bytes`.
+
+        Only the growth of the process limits a small read, or a batch of embeddings as `Bytes`.
+        """
+        is_embedding = array.matrix is not None
+        is_exempt = size_bytes <= (segments.BYTES_MAX if is_embedding else _TRANSIENT_BYTES_MAX)
         decoder = self._decoder((name,))
-        return [
-            value for block in self._versions(ids, []) for value in decoder.all_columns(block)[0]
-        ]
+        values: list[Value] = []
+        with self.meter.caching() if is_exempt else nullcontext():
+            for block in self._versions(ids, []):
+                values += (column := decoder.all_columns(block)[0])
+                if is_exempt and is_embedding and set(map(type, column)) == {bytes}:
+                    self.meter.release()
+        self.meter.credit(size_bytes // ROW_BYTES if is_embedding else 0)  # for scoring them
+        return values
 
     def has_used(self, name: str) -> bool:
         return name in self._names
@@ -561,11 +571,9 @@ class CachedBlock:
     def field(self, name: str, places: Sequence[int]) -> list[Value] | None:
         if not isinstance(array := self.array(name), Omitted):
             return self._collection.values(array, self._rows_at(places))
-        collection = self._collection
         rows = self._rows_at(places)
-        is_small = self.slot.segment.sizes[rows].sum() <= _TRANSIENT_BYTES_MAX
-        with collection.meter.caching() if is_small else nullcontext():
-            return collection.stored_field(self.id_array()[rows], name)
+        size_bytes = int(self.slot.segment.sizes[rows].sum())
+        return self._collection.stored_field(self.id_array()[rows], name, size_bytes, array)
 
     def rows(self, places: Sequence[int]) -> Iterable[Pair | None]:
         return self._collection.stored_rows(self.id_array()[self._rows_at(places)])
