@@ -225,6 +225,36 @@ def test_queries_with_joins_and_roles_match_the_plain_evaluator(seed, mode):
     assert store.world.columns.served_total > 0
 
 
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("has_indexes", [True, False])
+@pytest.mark.parametrize("mode", ["warm", "cold", "tiny"])
+@pytest.mark.parametrize("seed", seeds(1, 2, 10))
+def test_report_of_a_tenant_does_not_depend_on_other_tenants(seed, mode, has_indexes):
+    rng = random.Random(seed)
+    database = Database(rng)
+    if not has_indexes:
+        database.store.data("T.definition.update({indexes: null}).name")
+    secret = database.store.data("Token.create({document: U(2)}).secret")
+    others = database.store.data("T.where(d => [d.r] != [U(2)]).map(.id).toArray()")
+    stores = EngineStore(), EngineStore()
+    for store in stores:
+        store.take_data_of(database.store)
+    statuses = Counter()
+    for _ in range(by_effort(8, 80)):
+        text = expand(rng, "<query>")
+        responses = []
+        with cached(rng, mode):
+            for store in stores:
+                fields = database.fields([name for name in FIELDS if name != "r"])
+                store.data(f"T({rng.choice(others)})?.update({{{fields}}}).id")
+                store.data("T.all().map(d => [d.r, d.k, d.s, d.t]).distinct().count()")
+                responses.append(store.query(text, secret))
+        assert responses[0] == responses[1], text
+        statuses[responses[0]["status"]] += 1
+
+    assert statuses[200] > 0
+
+
 def test_comparison_finds_a_missed_write(monkeypatch):
     monkeypatch.setattr(ColumnCache, "applied", lambda *_: None)
 
