@@ -18,7 +18,7 @@ from support.process.memory_limit import Limit, memory_limit
 
 pytestmark = [pytest.mark.process, pytest.mark.alone, needs_root]
 TIMEOUT_S = 120
-DOCUMENTS, VECTORS, DIMENSIONS = 50_000, 20_000, 384  # Either needs more than the cache has.
+DOCUMENTS, VECTORS, DIMENSIONS = 50_000, 20_000, 1536  # Either needs more than the cache has.
 FILL = """Set.sequence(start, start + 5000).forEach(n => Sale.create({
   id: n, shop: n % 50, cents: n, a: "a#{n}".padEnd(200, "x"), b: "b#{n}".padEnd(200, "y"),
   c: "c#{n}".padEnd(200, "z") }))"""
@@ -48,9 +48,9 @@ def load_passages(member: MemberProcess) -> list[tuple[str, dict[str, str], obje
     query(member, 'Collection.create({ name: "Passage" }).name')
     matrix = np.random.default_rng(0).standard_normal((VECTORS, DIMENSIONS)).astype("<f4")
     rows = [(number, base64.b64encode(row).decode()) for number, row in enumerate(matrix)]
-    for start in range(0, VECTORS, 250):
+    for start in range(0, VECTORS, 100):
         text = "rows.forEach(row => Passage.create({ n: row[0], v: Bytes(row[1]) }))"
-        query(member, text, rows=rows[start : start + 250])
+        query(member, text, rows=rows[start : start + 100])
     return [(NEAREST, {"b": vector}, number) for number, vector in (rows[7], rows[-7])]
 
 
