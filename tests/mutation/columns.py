@@ -13,8 +13,8 @@ MUTATIONS = (
     Mutation(
         name="column cache is not told of writes",
         file="node/state/applied.py",
-        old="            self.columns.applied(transactions)\n",
-        new="            pass\n",
+        old="        self.columns.applied(transactions)\n",
+        new="",
         test=PAUSED,
     ),
     Mutation(
@@ -51,6 +51,20 @@ MUTATIONS = (
         old="        span.buffer.record_range_read(span.start, start)\n",
         new="",
         test=f"{REPORTS}::test_report_that_skips_entries_depends_on_them_and_on_its_own_documents",
+    ),
+    Mutation(
+        name="new table of the column cache lacks the recent writes",
+        file="store/columns/cache.py",
+        old="            if key.startswith(head) and ts > table.floor:\n",
+        new="            if False:\n",
+        test=f"{READS}::test_report_that_is_older_than_the_table_fills_it_for_its_own_time",
+    ),
+    Mutation(
+        name="segment serves a time at which an expired document was visible",
+        file="store/columns/reading.py",
+        old="rows.segment(max(expiries, default=0), ",
+        new="rows.segment(0, ",
+        test=f"{CACHE}::test_segment_does_not_serve_a_time_before_an_expiry_that_it_omits",
     ),
     Mutation(
         name="column cache survives a migration",

@@ -197,7 +197,7 @@ class StoreHarness:
         last = None if count is None else done + count
         outcomes = self.machine.apply(self.log[done:last])
         self.overlay.prune(self.machine.record.applied[1])
-        for outcome in outcomes if self.columns.tables else ():
+        for outcome in outcomes:
             self.columns.applied(getattr(outcome, "transactions", ()))
         return outcomes
 

@@ -286,8 +286,7 @@ class AppliedState:
 
     def _notify(self, transactions: Sequence[Transaction]) -> None:
         """Pass the transactions that `read` has begun to show to all that follow the writes."""
-        if self.columns.tables:
-            self.columns.applied(transactions)
+        self.columns.applied(transactions)
         if self.watches.clients:
             for transaction in transactions:
                 self.watches.applied(transaction.ts, transaction.writes)

@@ -6,7 +6,7 @@ table has been replaced. No method here pauses.
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
@@ -130,6 +130,9 @@ class ColumnCache:
         self.bytes_max = bytes_max
         self.now_s = now_s
         self.tables: dict[bytes, Table] = {}  # by the prefix of the keys of their documents
+        # The latest writes to any keys, as a time and the head and ID of each. They begin the log
+        # of a new table, which can therefore serve the queries that were already waiting.
+        self._recent = deque[tuple[int, bytes]](maxlen=WRITES_MIN)
         self.size_bytes = 0
         self.served_total = 0  # documents that queries have read from the cache
         self.decoded_total = 0  # documents that the cache has read from the store
@@ -146,14 +149,19 @@ class ColumnCache:
                 runs = [writes.between(head, keys.successor(head)) for head in tables]
                 writes = tuple(chain.from_iterable(runs))
             for key, _ in writes:
+                self._recent.append((transaction.ts, key[: _ID.stop]))
                 if table := tables.get(key[: keys.HEAD_BYTES]):
                     table.times.append(transaction.ts)
                     table.ids.append(int.from_bytes(key[_ID]))
                     if len(table.ids) > table.writes_max:
                         self._shorten_log(table, transaction.ts)
-            for key, _ in transaction.loaded:  # These versions have earlier times.
+            for key, _ in (
+                transaction.loaded if tables else ()
+            ):  # These versions have earlier times.
                 if table := tables.get(key[: keys.HEAD_BYTES]):
                     self.drop(table)
+            if transaction.loaded or writes is not transaction.writes:
+                self._recent.clear()
 
     def _shorten_log(self, table: Table, ts: int) -> None:
         """Move the older half of the writes into the slots. Those at `ts` may be incomplete."""
@@ -186,7 +194,14 @@ class ColumnCache:
             if known.version >= version:
                 return
             self.drop(known)
-        table = Table(head, version, tenant, self.last_ts(), self.now_s())
+        recent = list(self._recent)[-WRITES_MIN:]
+        table = Table(
+            head, version, tenant, recent[0][0] if recent else self.last_ts(), self.now_s()
+        )
+        for ts, key in recent:
+            if key.startswith(head) and ts > table.floor:
+                table.times.append(ts)
+                table.ids.append(int.from_bytes(key[_ID]))
         if len(self.tables) >= TABLES_MAX:
             largest = _of_largest_tenant([*self.tables.values(), table], lambda _: 1)
             self.drop(
@@ -230,6 +245,7 @@ class ColumnCache:
         table.floor = LONG_MAX
 
     def clear(self) -> None:
+        self._recent.clear()
         for table in list(self.tables.values()):
             self.drop(table)
 

@@ -110,8 +110,14 @@ class Collection:
         start, end = bounds
         first, last = self._id_from(start), self._id_from(end) - 1
         is_due = True
+        is_large = False
         while first <= last:
-            if is_due and is_wide() and (slot := self._slot(first, decoder.names)):
+            slot = None
+            if is_due and is_wide():
+                slot = self._slot(first, decoder.names)
+                if slot is None and is_large:
+                    slot = self.with_names(self._built(first, last))
+            if slot:
                 high = min(slot.high, last)
                 if block := self._scanned(slot, first, high):
                     yield block
@@ -341,15 +347,20 @@ class Collection:
         _, high = table.gap(low)
         if self._slot_ts < table.floor:
             return None
-        expiries: list[int] = []
-        names = list(self._names)[:SELECTED_FIELDS_MAX]
-        with table.filling(), self.meter.caching():
-            rows = self._rows(self._stored(low, high, expiries), names, segments.BYTES_MAX)
-            segment = rows.segment(max(expiries, default=0), self.meter.check_time)
-        slot = Slot(low, rows.ids[-1] if rows.is_full else high, self._slot_ts, segment)
+        with table.filling():
+            slot = self._built(low, high)
         table.slot_bytes = slot.size_bytes
         self.cache.store(table, slot)
         return slot
+
+    def _built(self, low: int, high: int) -> Slot:
+        """Read a segment from the ID `low` until it is full, or up to `high`."""
+        expiries: list[int] = []
+        names = list(self._names)[:SELECTED_FIELDS_MAX]
+        with self.meter.caching():
+            rows = self._rows(self._stored(low, high, expiries), names, segments.BYTES_MAX)
+            segment = rows.segment(max(expiries, default=0), self.meter.check_time)
+        return Slot(low, rows.ids[-1] if rows.is_full else high, self._slot_ts, segment)
 
     def _patched(self, table: Table, slot: Slot) -> Slot | None:
         """Bring `slot` to the time of the read, or remove it if it should be built again."""

@@ -238,6 +238,24 @@ def test_concurrent_reports_fill_each_segment_once(monkeypatch):
     assert DOCUMENTS + segments.ROWS_MAX == world.cache.decoded_total  # The first gains a field.
 
 
+def test_report_that_is_older_than_the_table_fills_it_for_its_own_time(monkeypatch):
+    cache_small_collections(monkeypatch, random.Random(0), "warm")
+    world = Interleaving(random.Random(0), monkeypatch)
+    world.evaluations.now_s = count().__next__
+    world.reports.append((SUM, sum(range(DOCUMENTS)), world.leader.submit(query(SUM))))
+    world.iterate()
+    world.evaluations.now_s = world.leader.clock.monotonic_s
+    assert not world.cache.tables
+
+    world.leader.data("T(20)!.update({a: 1020}).a")
+    world.check()
+    decoded = world.cache.decoded_total
+
+    assert world.cache.served_total > DOCUMENTS // 2
+    assert sum(range(DOCUMENTS)) + 1000 == world.leader.data(SUM)
+    assert world.cache.decoded_total - decoded < DOCUMENTS // 2
+
+
 def test_cancelled_fill_releases_those_that_wait_and_leaves_its_segments(monkeypatch):
     world = cold_burst(monkeypatch, 2)
     waiting, filling = world.evaluations.paused

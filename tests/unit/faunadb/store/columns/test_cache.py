@@ -292,3 +292,16 @@ def test_transaction_that_overflows_the_log_is_not_missed(full):
     full.data("first", "T.all().forEach(.update({a: 1}))")
 
     assert DOCUMENTS == full.data("first", "T.all().sum(.a)")
+
+
+def test_segment_does_not_serve_a_time_before_an_expiry_that_it_omits(member):
+    member.add("first")
+    member.data("first", "T.definition.update({history_days: 1}).name")
+    member.data("first", 'T(100)!.update({ttl: Time.now().add(3, "seconds")}).id')
+    before = member.data("first", "Time.now().toString()")
+    for _ in range(3):
+        member.data("first", "null")
+
+    assert DOCUMENTS - 1 == member.data("first", "T.where(.a >= 0).count()")
+    past = f'at (Time("{before}")) {{ T.where(.a >= 0).count() }}'
+    assert DOCUMENTS == member.data("first", past)
