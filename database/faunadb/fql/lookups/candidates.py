@@ -24,10 +24,10 @@ from faunadb.fql.executor.sets import (
     read_time,
 )
 from faunadb.fql.lookups.fields import Fields
-from faunadb.fql.lookups.operators import PlanOperators, is_plain
+from faunadb.fql.lookups.operators import PlanOperators, in_any_order, is_plain
 from faunadb.fql.lookups.reading import ById, Reading, Source
 from faunadb.fql.planner.choice import Plan, Race, is_in_id_order
-from faunadb.fql.planner.constraints import OneOf
+from faunadb.fql.planner.constraints import EVERYTHING, OneOf, members_of
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.documents import from_stored
 from faunadb.fql.runtime.reading import Demand, Operator
@@ -57,7 +57,7 @@ def lookups_of(scan: AllSet, plan: Plan | None) -> Lookups | None:
     if plan.has_string_range or any(None in one.members.values() for one in plan.terms):
         return None
     ranges = [(one.terms, one.lower, one.upper) for one in plan.lookups()]
-    return Lookups(scan, plan.index, ranges, is_in_id_order(plan), plan.may_repeat)
+    return Lookups(scan, plan.index, ranges, is_in_id_order(plan), plan.may_repeat, plan)
 
 
 def _index_set(
@@ -104,7 +104,7 @@ class Lookups(SetValue):
 
     `ranges` has the terms of each lookup, and optionally its lower and its upper bound. Unless
     `is_in_id_order`, `elements` has no useful order and cannot resume. `may_repeat` means that
-    several lookups can find the same document.
+    several lookups can find the same document. Without a `plan`, they have only terms.
     """
 
     scan: AllSet
@@ -112,6 +112,7 @@ class Lookups(SetValue):
     ranges: Sequence[tuple[Any, ...]]
     is_in_id_order: bool
     may_repeat: bool = False
+    plan: Plan | None = None
 
     @property
     def sets(self) -> list[IndexSet]:
@@ -159,13 +160,23 @@ class Lookups(SetValue):
         sets = self.sets
         if not self.is_in_id_order or (demand is Demand.COUNT and not self.may_repeat):
             parts = (open_set(rt, replace(one, backward=False), None, demand) for one in sets)
-            return Chain(parts)
+            if demand is not Demand.COUNT or rt.in_predicate or self.may_repeat:
+                return Chain(parts)
+            return in_any_order(rt, Chain(parts), partial(self._described, rt))
         if len(sets) > 1:  # A number has two lookups, of which one is usually empty.
             sets = [one for one in sets if not one.is_empty(rt)]
         if len(sets) == 1:
             found = open_set(rt, sets[0], _resume(sets[0], after), demand)
             return AtIds(found)
         return Rows(self._merged(rt, sets, after))
+
+    def _described(self, rt: Runtime) -> tuple[ById, Plan]:
+        scan = self.scan
+        coll = rt.schema.collections[scan.coll]
+        fields = Fields(rt, coll, rt.context_for(scan.author), read_time(rt, scan.at))
+        values = map(members_of, zip(*[one[0] for one in self.ranges], strict=True))
+        plan = self.plan or Plan(self.index, tuple(map(OneOf, self.index.terms, values)))
+        return ById(rt, Source(scan, fields, EVERYTHING), None), plan
 
 
 @dataclass(slots=True)

@@ -9,7 +9,7 @@ and no condition of its query is tested on a document outside its confinement.
 
 from array import array
 from collections.abc import Callable, Iterator, Sequence
-from functools import cache, partial
+from functools import partial
 from itertools import compress, count, filterfalse, groupby, islice, repeat
 from operator import itemgetter, not_
 from typing import Any
@@ -30,6 +30,7 @@ from faunadb.fql.executor.batches.operators import (
 from faunadb.fql.executor.scans import CollectionScan, IndexScan, uncovered_scan
 from faunadb.fql.executor.sets import AllSet, Elements, IndexSet
 from faunadb.fql.lookups import reading as by_row
+from faunadb.fql.lookups.fields import Fields
 from faunadb.fql.lookups.reading import ENTRY_STEPS, ById, ByIndex, BySortKey, Reading
 from faunadb.fql.lookups.stages import (
     FIRST_TURN_ROWS,
@@ -97,7 +98,8 @@ class PlanOperators:
             return self._race(with_base=with_scan)
         if plan is not None and is_unordered and not any(one.path.mva for one in plan.index.values):
             self._demand = self._demand if self._fields.is_free else self._demand.with_values
-            return self._accepted(self._in_any_order(reading, plan))
+            entries = Chain(map(self._entries, self._lookups))
+            return self._accepted(in_any_order(self._rt, entries, lambda: (reading, plan)))
         if plan is not None and is_in_id_order(plan) and len(lookups := self._occupied()) == 1:
             lower, upper = reading.bounds(lookups[0].prefix)
             lookup = lookups[0]._replace(lower=lower, upper=upper)
@@ -178,40 +180,10 @@ class PlanOperators:
         scan = uncovered_scan(rt, fields.reader, fields.coll.id, fields.at)
         return self._accepted(Found(rows, scan))
 
-    def _in_any_order(self, reading: ById, plan: Plan) -> Operator:
-        """Read the entries of `plan`. If they are many, continue in the order of the cache."""
-        rt = self._rt
-        entries = Chain(map(self._entries, self._lookups))
-        if not rt.view.has_cache:
-            return entries
-        new_scan = cache(self._collection_scan)
-        new_rival = cache(lambda: _CacheRival(rt, reading, new_scan().documents(rt), [plan]))
-
-        def rest(done: array[int], is_covered: bool) -> Operator | None:
-            if len(done) < CACHED_FROM_ENTRIES // 4:  # Scattered documents cost more than entries.
-                return None
-            lookup = new_scan().documents(rt)
-            if not is_covered:
-                blocks: Blocks = partial(
-                    _blocks_in_id_order, rt, reading, lookup, [plan], None, done=done
-                )
-            elif new_rival().has_won(len(done)):
-                blocks = partial(lookup.blocks, new_rival().ids(without=done))
-            else:
-                return None
-            return LookupScan(rt, new_scan(), blocks, self._source.base.at, self._demand)
-
-        return Overtaken(entries, rest)
-
-    def _collection_scan(self) -> CollectionScan:
-        fields = self._fields
-        rows = self._rt.view.rows(fields.coll.id)
-        return CollectionScan(self._rt, fields.reader, fields.coll.id, fields.at, rows)
-
     def _sorted_by_id(self, reading: ById, plans: Sequence[Plan], *, with_scan: bool) -> Operator:
         rt = self._rt
         fields = self._fields
-        scan = self._collection_scan()
+        scan = _collection_scan(rt, fields)
         arguments = rt, reading, scan.documents(rt), plans, self._after
         blocks = partial(_blocks_in_id_order, *arguments, with_scan=with_scan)
         if with_scan:
@@ -310,6 +282,41 @@ def _rows_of(
     return probe.rows(
         lookup.terms, lookup.lower, lookup.upper, reverse=is_backward, by_code_unit=by_code_unit
     )
+
+
+def _collection_scan(rt: Runtime, fields: Fields) -> CollectionScan:
+    coll = fields.coll.id
+    return CollectionScan(rt, fields.reader, coll, fields.at, rt.view.rows(coll))
+
+
+def in_any_order(
+    rt: Runtime, entries: Operator, describe: Callable[[], tuple[ById, Plan]]
+) -> Operator:
+    """Return the `entries` of the plan from `describe`. Many continue in the cache's order."""
+    started: list[tuple[ById, Plan, CollectionScan, _CacheRival]] = []
+
+    def rest(done: array[int], is_covered: bool) -> Operator | None:
+        if len(done) < CACHED_FROM_ENTRIES // 4:  # Scattered documents cost more than entries.
+            return None
+        if not started:
+            reading, plan = describe()
+            scan = _collection_scan(rt, reading.source.fields)
+            started.append(
+                (reading, plan, scan, _CacheRival(rt, reading, scan.documents(rt), [plan]))
+            )
+        ((reading, plan, scan, rival),) = started
+        lookup = scan.documents(rt)
+        if not is_covered:
+            blocks: Blocks = partial(
+                _blocks_in_id_order, rt, reading, lookup, [plan], None, done=done
+            )
+        elif rival.has_won(len(done)):
+            blocks = partial(lookup.blocks, rival.ids(without=done))
+        else:
+            return None
+        return LookupScan(rt, scan, blocks, reading.source.base.at, Demand.WHOLE)
+
+    return Overtaken(entries, rest) if rt.view.has_cache else entries
 
 
 class _CacheRival:

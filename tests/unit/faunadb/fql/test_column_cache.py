@@ -92,6 +92,8 @@ GRAMMAR = {
     ],
     "key": ["d => <value>", "desc(d => <value>)", "d => <number>", "desc(d => <number>)"],
     "query": [
+        "T.where(d => <indexed>).count()", "T.where(.r == U(2)).count()",
+        "T.where(.k == 1).count()",
         "<set>.count()", "<set>.sum(d => <number>)", "<set>.average(d => <number>)",
         "<set>.min(d => <value>)", "<set>.max(d => <number>)",
         "<set>.percentile(0.9, d => <number>)",
@@ -392,6 +394,7 @@ def tenants(sales):
         ("T.all().sum(.units)", "@role/shop1"),
         ("T.where(.shop == 1).sum(.units)", "server"),
         ("T.all().count()", "@role/shop1"),
+        ("T.where(.shop == 1).count()", "server"),
         ("T.where(.units > 2).count()", "@role/shop1"),
         ('T.where(.at >= Time.epoch(301000, "seconds")).sum(.units)', "@role/shop1"),
     ],
