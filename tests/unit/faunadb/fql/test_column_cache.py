@@ -396,7 +396,7 @@ def tenants(sales):
         ("T.all().count()", "@role/shop1"),
         ("T.where(.shop == 1).count()", "server"),
         ("T.where(.units > 2).count()", "@role/shop1"),
-        ('T.where(.at >= Time.epoch(301000, "seconds")).sum(.units)', "@role/shop1"),
+        ('T.where(.at >= Time.epoch(303000, "seconds")).sum(.units)', "@role/shop1"),
     ],
 )
 def test_large_lookup_skips_most_entries_and_still_depends_on_them(tenants, text, who):
