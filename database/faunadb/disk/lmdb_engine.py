@@ -33,6 +33,7 @@ import struct
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
+from functools import partial
 from itertools import pairwise
 from operator import itemgetter, lt
 from pathlib import Path
@@ -332,13 +333,13 @@ class LmdbReader(BlockSource):
         ):
             yield from blocks
             return
+        read_ahead = partial(ReadAhead, self._file.fd, self._env.stat()["psize"], end=end)
         if bytes_max < BLOCK_BYTES_MAX:  # It may end after any block, so it keeps no window.
             faults = major_faults()
-            for block in blocks:
+            for small in blocks:
                 if faults < (faults := major_faults()):
-                    ahead = ReadAhead(self._file.fd, self._env.stat()["psize"], block.keys[-1], end)
-                    ahead.reached(block.keys[-1], max(map(len, block.raws)))
-                yield block
+                    read_ahead(small.keys[-1]).reached(small.keys[-1], max(map(len, small.raws)))
+                yield small
             return
         read_count = count  # A scan that starts with large blocks is a long one.
         while read_count < READ_AHEAD_FROM_PAIRS or major_faults() <= self._faults:
@@ -347,7 +348,7 @@ class LmdbReader(BlockSource):
             yield block
             read_count = read_count + len(block)
             start = block.keys[-1]
-        ahead = ReadAhead(self._file.fd, self._env.stat()["psize"], start, end)
+        ahead = read_ahead(start)
         ahead.reached(start)
         for block in blocks:
             ahead.reached(block.keys[-1], max(map(len, block.raws)))

@@ -157,7 +157,9 @@ class Evaluation[T](TimeLimit):
     def _add_uncounted(self) -> None:
         if self._uncounted_from_s is not None:
             cpu_from_s, disk_from_s = self._uncounted_from_s
-            cpu_s, disk_s = self._uncounted_from_s = self.cpu_s(), self._disk_s()
+            cpu_s = self.cpu_s()
+            disk_s = self._disk_s()
+            self._uncounted_from_s = cpu_s, disk_s
             self.extra_s += cpu_s - cpu_from_s
             self._uncounted_disk_s += disk_s - disk_from_s
 

@@ -204,6 +204,7 @@ class Collection:
             rows = _rows_of(slot, wanted[len(values) : wanted.searchsorted(slot.high, "right")])
             values += self.values(slot.segment.fields[name], rows)
             sizes.append(slot.segment.sizes[rows])
+        assert slot is not None
         self.count_served(len(ids), slot)
         places = order.argsort()
         return list(map(values.__getitem__, places.tolist())), np.concatenate(sizes)[

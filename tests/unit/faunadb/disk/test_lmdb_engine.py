@@ -193,7 +193,7 @@ def test_long_scan_requests_its_pages_ahead_once_it_has_waited_for_the_disk(
     assert keys[3100].upper() not in requested
 
 
-def test_scan_in_small_blocks_does_not_read_ahead(
+def test_short_scan_in_small_blocks_does_not_read_ahead(
     engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The event loop reads such blocks, and must not wait for the branches of later ones."""
@@ -206,6 +206,22 @@ def test_scan_in_small_blocks_does_not_read_ahead(
         sizes = list(map(len, reader.scan_blocks(b"", None, 1, 16 * 1024)))
 
     assert (1000, 128) == (sum(sizes), max(sizes))
+
+
+def test_long_scan_in_small_blocks_reads_ahead_only_after_its_own_faults(
+    engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with engine.write() as writer:
+        writer.put_many((b"key%0200d" % number, b"") for number in range(1000))
+    faults, reached = [10**12], []
+    monkeypatch.setattr(lmdb_engine, "major_faults", lambda: faults[0])
+    monkeypatch.setattr(lmdb_engine.ReadAhead, "reached", lambda _, key, __: reached.append(key))
+
+    with engine.read() as reader:
+        for number, _ in enumerate(reader.scan_blocks(b"", None, 128, 16 * 1024)):
+            faults[0] += number == 1
+
+    assert [b"key%0200d" % (3 * 128 - 1)] == reached
 
 
 def test_block_detects_every_flipped_bit_and_swapped_value(engine: LmdbEngine) -> None:
