@@ -32,6 +32,7 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (cache, "PATCHED_ROWS_MIN", (2, 1024, 1024)),
         (reading, "SCANNED_PER_LOOKUP", (4, 1000)),
         (reading, "FREE_PATCHED_ROWS", (0, 256, 256)),
+        (reading, "SMALL_PART", (4, 1000, 1000)),
         (segments, "ROWS_MAX", (4, 16, 1000)),
         (cache, "WRITES_MIN", (8, 64)),
         (ordering, "RANKED_VALUES_MAX", (2, 2048, 2048)),
@@ -39,9 +40,9 @@ def cache_small_collections(patch: pytest.MonkeyPatch, rng: random.Random, mode:
         (row_blocks, "RUN_WEIGHT_MIN", (0, 0, 3)),
         (reading, "VECTOR_RUN_MIN", (0, 0, 3)),
         (row_blocks, "RUN_ROWS_MAX", (5, 1000)),
-        (operators, "CACHED_FROM_ENTRIES", (0, 0, 3)),
+        (operators, "CACHED_FROM_ENTRIES", (0, 1, 3)),
         (matches, "ENTRIES_PER_SEGMENT", (0, 0, 1)),
-        (aggregates, "MANY_GROUPS", (0, 0, 3)),
+        (aggregates, "MANY_GROUPS", (0, 0, 512)),
         (aggregates, "JOINED_ROWS", (20, 1000)),
     ):
         patch.setattr(module, name, rng.choice(sizes))

@@ -48,6 +48,8 @@ class Matches:
 
     def overtake(self, entries: int) -> bool:
         """Test the segments that this many entries pay for, and return whether that was all."""
+        if self._next_id is None or self._documents.is_small_part(entries):
+            return False
         while self._next_id is not None and len(self._blocks) * ENTRIES_PER_SEGMENT <= entries:
             block = self._documents.segment(self._next_id, self._names)
             self._next_id = block.last_id + 1 if block is not None and self._add(block) else None
@@ -158,7 +160,8 @@ def _number(field: Scalars, bound: Any) -> float | None:
     """Return a bound in the unit of `field.data`, or None if it has another kind of type."""
     if field.kind in (int, float) and type(bound) in (int, float):
         return math.inf if math.isnan(bound) else bound
-    return bound._key if type(bound) is field.kind in (Time, Date) else None  # noqa: SLF001
+    is_alike = field.kind in (Time, Date) and type(bound) is field.kind
+    return bound._key if is_alike else None  # noqa: SLF001
 
 
 def _by_value(rt: Runtime, block: CachedBlock, rows: Array, constraint: Constraint) -> Mask:

@@ -92,11 +92,14 @@ GRAMMAR = {
     ],
     "key": ["d => <value>", "desc(d => <value>)", "d => <number>", "desc(d => <number>)"],
     "query": [
+        "T.where(d => <indexed>).count()", "T.where(.r == U(2)).count()",
+        "T.where(.k == 1).count()",
         "<set>.count()", "<set>.sum(d => <number>)", "<set>.average(d => <number>)",
         "<set>.min(d => <value>)", "<set>.max(d => <number>)",
         "<set>.percentile(0.9, d => <number>)",
         *["<set>.groupBy(d => <value>, {x: <aggregate>, y: <aggregate>}).toArray()"] * 4,
         "<set>.groupBy(d => <value>, {x: <aggregate>}).order(desc(.x), .count).take(4).toArray()",
+        "<set>.groupBy(d => [<value>, <value>], {x: <aggregate>}).toArray()",
         "<set>.groupBy(d => <value>).where(.count > 1).map(.key).reverse().pageSize(3)",
         "<set>.groupBy(d => <value>, {x: Set.sum(d => <number>)}).sum(.x)",
         "<set>.map(d => <value>).distinct().toArray()",
@@ -222,6 +225,36 @@ def test_queries_with_joins_and_roles_match_the_plain_evaluator(seed, mode):
             assert_same_as_plain(store, text, rng.choice(batch_data.CALLERS))
 
     assert store.world.columns.served_total > 0
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("has_indexes", [True, False])
+@pytest.mark.parametrize("mode", ["warm", "cold", "tiny"])
+@pytest.mark.parametrize("seed", seeds(1, 2, 10))
+def test_report_of_a_tenant_does_not_depend_on_other_tenants(seed, mode, has_indexes):
+    rng = random.Random(seed)
+    database = Database(rng)
+    if not has_indexes:
+        database.store.data("T.definition.update({indexes: null}).name")
+    secret = database.store.data("Token.create({document: U(2)}).secret")
+    others = database.store.data("T.where(d => [d.r] != [U(2)]).map(.id).toArray()")
+    stores = EngineStore(), EngineStore()
+    for store in stores:
+        store.take_data_of(database.store)
+    statuses = Counter()
+    for _ in range(by_effort(8, 80)):
+        text = expand(rng, "<query>")
+        responses = []
+        with cached(rng, mode):
+            for store in stores:
+                fields = database.fields([name for name in FIELDS if name != "r"])
+                store.data(f"T({rng.choice(others)})?.update({{{fields}}}).id")
+                store.data("T.all().map(d => [d.r, d.k, d.s, d.t]).distinct().count()")
+                responses.append(store.query(text, secret))
+        assert responses[0] == responses[1], text
+        statuses[responses[0]["status"]] += 1
+
+    assert statuses[200] > 0
 
 
 def test_comparison_finds_a_missed_write(monkeypatch):
@@ -361,6 +394,7 @@ def tenants(sales):
         ("T.all().sum(.units)", "@role/shop1"),
         ("T.where(.shop == 1).sum(.units)", "server"),
         ("T.all().count()", "@role/shop1"),
+        ("T.where(.shop == 1).count()", "server"),
         ("T.where(.units > 2).count()", "@role/shop1"),
         ('T.where(.at >= Time.epoch(301000, "seconds")).sum(.units)', "@role/shop1"),
     ],
