@@ -67,6 +67,13 @@ MUTATIONS = (
         test=f"{REPORTS}::test_report_that_skips_entries_depends_on_them_and_on_its_own_documents",
     ),
     Mutation(
+        name="concurrent queries each fill the column cache",
+        file="store/columns/reading.py",
+        old="(table := self._table()) and table.fills_count:\n",
+        new="(table := self._table()) and False:\n",
+        test=f"{READS}::test_concurrent_reports_fill_each_segment_once",
+    ),
+    Mutation(
         name="new table of the column cache lacks the recent writes",
         file="store/columns/cache.py",
         old="            if key.startswith(head) and ts > table.floor:\n",
@@ -106,7 +113,7 @@ MUTATIONS = (
         file="model/arrays/vectors.py",
         old="products * scales, errors + ",
         new="products * scales, 0 * errors + ",
-        test=f"{REPORTS}::test_vector_search_matches_the_plain_evaluator",
+        test=f"{BOUNDS}::test_bound_is_reached_and_is_small_for_ordinary_vectors",
     ),
     Mutation(
         name="exact similarity trusts a sum that is almost a tie",

@@ -248,6 +248,7 @@ def test_report_that_is_older_than_the_table_fills_it_for_its_own_time(monkeypat
     assert not world.cache.tables
 
     world.leader.data("T(20)!.update({a: 1020}).a")
+    assert 1020 == world.leader.data("T(20)!.a")  # The cache learns of a write before a read.
     world.check()
     decoded = world.cache.decoded_total
 
