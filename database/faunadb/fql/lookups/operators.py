@@ -296,8 +296,6 @@ def in_any_order(
     started: list[tuple[ById, Plan, CollectionScan, _CacheRival]] = []
 
     def rest(done: array[int], is_covered: bool) -> Operator | None:
-        if len(done) < CACHED_FROM_ENTRIES // 4:  # Scattered documents cost more than entries.
-            return None
         if not started:
             reading, plan = describe()
             scan = _collection_scan(rt, reading.source.fields)
@@ -316,7 +314,7 @@ def in_any_order(
             return None
         return LookupScan(rt, scan, blocks, reading.source.base.at, Demand.WHOLE)
 
-    return Overtaken(entries, rest) if rt.view.has_cache else entries
+    return Overtaken(entries, CACHED_FROM_ENTRIES // 4, rest) if rt.view.has_cache else entries
 
 
 class _CacheRival:

@@ -73,33 +73,40 @@ class Overtaken(Operator):
     """The documents of `source` in any order, until `rest` returns an operator for the others.
 
     `rest` gets the IDs of the documents so far, and whether the entries have had all their fields.
+    It is first called after `count` documents, or after eight times as many such entries.
     """
 
     may_be_wide = True
 
     def __init__(
-        self, source: Operator, rest: Callable[[array[int], bool], Operator | None]
+        self, source: Operator, count: int, rest: Callable[[array[int], bool], Operator | None]
     ) -> None:
         self._source = source
-        self._rest = rest
-        self._ids: array[int] | None = array("q")  # None once it has been overtaken.
+        self._first_count = count
+        self._rest: Callable[[array[int], bool], Operator | None] | None = rest
+        self._count = 0
+        self._columns: list[Any] = []  # The documents that are not in `_ids` yet.
+        self._ids = array("q")
 
     def next(self, rt: Runtime, wanted: int) -> Batch | None:
-        if self._ids is None:
-            return self._source.next(rt, wanted)
-        if (batch := self._source.next(rt, wanted)) is not None:
-            assert isinstance(batch.column, Scanned)
-            self._ids.fromlist(batch.column.ids())
-            (scan,) = batch.column.scans
-            if (
-                rest := self._rest(self._ids, all(map(scan.covers, scan.column_names)))
-            ) is not None:
+        batch = self._source.next(rt, wanted)
+        if batch is None or self._rest is None:
+            return batch
+        column: Any = batch.column
+        self._columns.append(column)
+        self._count += column.size
+        (scan,) = column.scans
+        is_covered = all(map(scan.covers, scan.column_names))
+        if self._count >= self._first_count * (8 if is_covered else 1):
+            while self._columns:
+                self._ids.fromlist(self._columns.pop().ids())
+            if (rest := self._rest(self._ids, is_covered)) is not None:
                 self._source = rest
-                self._ids = None
+                self._rest = None
         return batch
 
     def next_wide(self, rt: Runtime, wanted: int) -> WideBatch | None:
-        return self._source.next_wide(rt, wanted) if self._ids is None else None
+        return None if self._rest else self._source.next_wide(rt, wanted)
 
 
 def is_on_column(coll: CollectionDefinition, one: Constraint) -> bool:
