@@ -2,6 +2,7 @@
 
 from array import array
 from collections.abc import Iterator, Sequence
+from io import BytesIO
 
 import msgspec
 import numpy as np
@@ -77,19 +78,19 @@ class Packer:
     """Collects the values of a `Packed`."""
 
     def __init__(self) -> None:
-        self._parts: list[bytes] = []
+        self._buffer = BytesIO()  # It returns its content without a copy.
         self._lengths = array("i", [0])
 
     def add(self, values: Sequence[Encoded]) -> None:
-        self._parts.append(b"".join(values))
+        self._buffer.write(b"".join(values))
         self._lengths.fromlist(list(map(len, values)))
 
     def joined(self) -> bytes:
-        return b"".join(self._parts)
+        return self._buffer.getvalue()
 
     def finish(self) -> Packed:
         found = Packed(self.joined(), np.cumsum(self._lengths, dtype=np.int32))
-        self._parts.clear()
+        self._buffer.close()
         return found
 
 

@@ -258,6 +258,10 @@ class Evaluation[T](TimeLimit):
         self._cpu_from_s = clock.cpu_s() - cpu_s
         self._disk_from_s = clock.disk_wait_s() - disk_s
         self._others_bytes += self.memory_bytes() - own_bytes
+        if self.extra_s:
+            # Each fill releases the temporary arrays of all queries, which they then allocate
+            # again. That must not add up to more than the growth of the whole process.
+            self._others_bytes = max(0, self._others_bytes)
 
 
 class Evaluations:

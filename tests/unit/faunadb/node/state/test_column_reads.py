@@ -304,6 +304,21 @@ def test_report_without_room_stays_on_the_event_loop_however_long_it_waits_for_p
     assert waits_s[0] > EXTRA_S_MAX
 
 
+def test_memory_that_other_work_releases_is_not_the_growth_of_a_report(monkeypatch):
+    world = cold_burst(monkeypatch, 1)
+    (filling,) = world.evaluations.paused
+    (table,) = world.cache.tables.values()
+    first_bytes = filling.memory_bytes()
+    filling.extra_s = 0.01  # The clock of this test shows no CPU time.
+
+    world.evaluations.memory_bytes = lambda: -4 * 1024 * 1024
+    while not table.slots:
+        world.evaluations._take_turn(filling)
+    world.evaluations.memory_bytes = lambda: 0
+
+    assert first_bytes == filling.memory_bytes()
+
+
 @pytest.mark.usefixtures("small_cache")
 def test_query_that_may_write_leaves_the_cache_alone():
     leader = leader_with(DOCUMENTS)
