@@ -6,15 +6,30 @@ READS = "tests/unit/faunadb/node/state/test_column_reads.py"
 CACHE = "tests/unit/faunadb/store/columns/test_cache.py"
 REPORTS = "tests/unit/faunadb/fql/test_column_cache.py"
 SIZES = "tests/unit/faunadb/store/columns/test_array_sizes.py"
+BOUNDS = "tests/unit/faunadb/store/columns/test_vector_bounds.py"
 PAUSED = f"{READS}::test_paused_reports_see_their_own_times_whatever_happens_to_their_table[0]"
 
 MUTATIONS = (
     Mutation(
         name="column cache is not told of writes",
         file="node/state/applied.py",
-        old="            self.columns.applied(transactions)\n",
-        new="            pass\n",
+        old="        self.columns.applied(transactions)\n",
+        new="",
         test=PAUSED,
+    ),
+    Mutation(
+        name="entries that the column cache replaces are not in the read set",
+        file="fql/lookups/operators.py",
+        old="            probe.skip(one.terms, one.lower, one.upper)\n",
+        new="            pass\n",
+        test=f"{REPORTS}::test_large_lookup_skips_most_entries_and_still_depends_on_them",
+    ),
+    Mutation(
+        name="column cache ignores the ends of a plan's range",
+        file="fql/lookups/cached.py",
+        old="            mask[undecided] = _by_value(rt, block, rest, one)\n",
+        new="            pass\n",
+        test=f"{REPORTS}::test_large_lookup_skips_most_entries_and_still_depends_on_them",
     ),
     Mutation(
         name="column cache survives a snapshot",
@@ -52,6 +67,27 @@ MUTATIONS = (
         test=f"{REPORTS}::test_report_that_skips_entries_depends_on_them_and_on_its_own_documents",
     ),
     Mutation(
+        name="concurrent queries each fill the column cache",
+        file="store/columns/reading.py",
+        old="(table := self._table()) and table.fills_count:\n",
+        new="(table := self._table()) and False:\n",
+        test=f"{READS}::test_concurrent_reports_fill_each_segment_once",
+    ),
+    Mutation(
+        name="new table of the column cache lacks the recent writes",
+        file="store/columns/cache.py",
+        old="            if key.startswith(head) and ts > table.floor:\n",
+        new="            if False:\n",
+        test=f"{READS}::test_report_that_is_older_than_the_table_fills_it_for_its_own_time",
+    ),
+    Mutation(
+        name="segment serves a time at which an expired document was visible",
+        file="store/columns/reading.py",
+        old="rows.segment(max(expiries, default=0), ",
+        new="rows.segment(0, ",
+        test=f"{CACHE}::test_segment_does_not_serve_a_time_before_an_expiry_that_it_omits",
+    ),
+    Mutation(
         name="column cache survives a migration",
         file="store/columns/reading.py",
         old="max((one.before_us for one in coll.migrations), default=0)",
@@ -68,15 +104,29 @@ MUTATIONS = (
     Mutation(
         name="matrix of vectors has room for the nulls",
         file="model/arrays/vectors.py",
-        old="np.empty((len(lengths), dimensions), np.float32)",
-        new="np.zeros((len(values), dimensions), np.float32)",
+        old="np.empty((len(lengths), HEADER_BYTES + dimensions), np.int8)",
+        new="np.zeros((len(values), HEADER_BYTES + dimensions), np.int8)",
         test=f"{SIZES}::test_memory_follows_the_vectors_that_exist_through_any_writes",
+    ),
+    Mutation(
+        name="estimate of a similarity ignores the error of its codes",
+        file="model/arrays/vectors.py",
+        old="products * scales, errors + ",
+        new="products * scales, 0 * errors + ",
+        test=f"{BOUNDS}::test_bound_is_reached_and_is_small_for_ordinary_vectors",
+    ),
+    Mutation(
+        name="exact similarity trusts a sum that is almost a tie",
+        file="model/arrays/vectors.py",
+        old="        sums[row] = math.fsum(terms[row].tolist())\n",
+        new="        pass\n",
+        test=f"{BOUNDS}::test_sum_that_is_almost_a_tie_is_rounded_correctly",
     ),
     Mutation(
         name="column cache allocates before it checks the size",
         file="store/columns/segments.py",
-        old="            self._reserve(self._allocated_bytes)\n",
-        new="            pass\n",
+        old="                self._reserve(self._packed_bytes)\n",
+        new="                pass\n",
         test=f"{SIZES}::test_array_that_exceeds_the_limit_is_never_allocated",
     ),
 )

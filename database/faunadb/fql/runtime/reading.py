@@ -64,6 +64,10 @@ class WideBatch:
         """Return this batch with the `position` of each document's ID as that of its element."""
         raise NotImplementedError
 
+    def cached_rows(self) -> tuple[Any, Any]:
+        """Return the `CachedBlock` of its documents, and the row of each in the block's arrays."""
+        raise NotImplementedError
+
     def passing(self, test: Callable[[Any], list[Any]]) -> Any:
         """Return the places of the documents that pass a `test` of ordinary columns."""
         raise NotImplementedError
@@ -102,6 +106,13 @@ class WideBatch:
 
     def first_of_each(self, rt: Runtime) -> Iterator[list[Any]]:
         """Yield the only result in lists, without most values that repeat an earlier one."""
+        raise NotImplementedError
+
+    def joined(self, rt: Runtime, later: Sequence[WideBatch]) -> WideBatch | None:
+        """Return the results of this batch and of `later` ones as plain arrays, if they allow that.
+
+        The new batch keeps no segment in memory, and can only be joined and aggregated.
+        """
         raise NotImplementedError
 
     def aggregate(self, rt: Runtime, groups: Any, accumulators: Sequence[Any]) -> None:
