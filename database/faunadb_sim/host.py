@@ -235,6 +235,7 @@ class Process:
             snapshots=self.snapshots,
             clock=host.clock,
             random=SimRandom(scheduler),
+            version=str(self.state.supported_feature_level),
             saved_time=host.saved_time(),
         )
         self._ticker = Ticker(self.member, scheduler.now_us / US_PER_S)

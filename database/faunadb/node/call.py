@@ -73,18 +73,21 @@ class Call(msgspec.Struct, eq=False):
     # Route
     is_read_only: bool = True
     ts: int = 0  # at which a read is evaluated, in microseconds
+    index: int = 0  # the last log entry of the read point that has that time
     peer: MemberId = NO_MEMBER  # the leader that has this attempt, or the member that forwarded it
     forward_id: int = 0  # identifies this attempt in messages
     send_count: int = 0  # from 1, a leader may have proposed it; above 1, a refusal is inconclusive
     leader_count: int = 0  # the leaders that it was sent to
     leader_number: int = -1  # identifies the last of them
     hashed: HashResult | None = None  # of its password; see `state/password_offload.py`
+    offloaded: bytes = b""  # its result for the leader to validate; see `state/write_offload.py`
 
     # Evaluate
     lacked_place: bool = False  # An evaluation of it could not pause; see `overload/pauses.py`.
 
     # Evaluate, on the leader
     is_preparation: bool = False  # It may write before writes are enabled (safety rule 26).
+    is_offload_accepted: bool | None = None  # None until an `offloaded` result has been judged
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`
     repetition: Repetition = Repetition.NONE
     cpu_s: float = 0.0  # of its last evaluation on the event loop
@@ -109,6 +112,8 @@ class Call(msgspec.Struct, eq=False):
         retry = Call(*_fields(self))
         retry.query = replace(self.query, attempt=self.query.attempt + 1)
         retry.peer = NO_MEMBER
+        retry.offloaded = b""
+        retry.is_offload_accepted = None
         retry.has_waited = False
         retry.repetition = Repetition.NONE
         retry.is_recorded = False

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from faunadb.errors import Corrupt, Malformed
+from faunadb.model.codec import LeaseWorker
 from faunadb.node.admission import Admission
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
@@ -35,6 +36,7 @@ from faunadb.node.routing.messages import (
     ForwardBatch,
     Forwarded,
     ForwardedBatch,
+    LeaseRequest,
     ReadPoint,
     ReadPointRequest,
     decode_node_message,
@@ -47,6 +49,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
 from faunadb.node.state.password_offload import PasswordOffload
 from faunadb.node.state.reads import LocalReads
+from faunadb.node.state.write_offload import WriteOffload
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
 from faunadb.ports import Clock, Identity, Log, Random, StoredLog
 from faunadb.raft.core import Core
@@ -102,6 +105,7 @@ class Member(EffectHandler):
     callers: Callers
     admission: Admission
     reads: LocalReads
+    write_offload: WriteOffload
     password_offload: PasswordOffload
     password_approvals: PasswordApprovals
     messenger: Messenger
@@ -192,6 +196,7 @@ class Member(EffectHandler):
             self.messenger.replies.tick()
             self._update_readiness()
             self.state.run_queue.expire()
+            self.write_offload.tick()
             self.router.tick(
                 is_behind=self.readiness.is_behind,
                 has_no_leader=self.readiness.state == "no_leader",
@@ -238,6 +243,8 @@ class Member(EffectHandler):
                 self.leadership.read_point(message, partial(self.messenger.replies.reply, sender))
             case ReadPoint():
                 self.router.read_points.received(message)
+            case LeaseRequest(process):
+                self.leadership.propose(LeaseWorker(sender, process))
             case _:
                 self.coordinator.received(sender, message)
 

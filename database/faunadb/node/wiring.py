@@ -25,6 +25,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
 from faunadb.node.state.password_offload import PasswordOffload
 from faunadb.node.state.reads import LocalReads
+from faunadb.node.state.write_offload import WriteOffload
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
@@ -44,12 +45,14 @@ def create_member(
     snapshots: StorageService,
     clock: Clock,
     random: Random,
+    version: str,
     saved_time: SteadyTime | None = None,
     memory: MemoryBudget | None = None,
     pacer: Pacer | None = None,
 ) -> Member:
     """Return a member that uses these ports.
 
+    `version` names the release of the program.
     `saved_time` is the present cluster time according to the member's previous process, if that ran
     since the machine booted.
     """
@@ -65,6 +68,7 @@ def create_member(
     reads = LocalReads(state, callers, engine, workers, clock, core=core, memory=memory)
     password_offload = PasswordOffload(core, state, callers, workers, clock)
     messenger = Messenger(core, peers, clock)
+    write_offload = WriteOffload(core, state, messenger, clock, version)
     password_approvals = PasswordApprovals(core, messenger, clock, random)
 
     # Evaluate and propose a write on the leader.
@@ -82,7 +86,9 @@ def create_member(
         verify=snapshots.verify_first,
         permit=WritePermit(identity.incarnation_salt.hex(), clock),
     )
-    forwarded = ForwardedWrites(leadership, messenger, memory, engine.totals, admission.overload)
+    forwarded = ForwardedWrites(
+        leadership, messenger, memory, engine.totals, admission.overload, version=version
+    )
 
     # Replicate and apply it.
     effects = EffectRunner(core, log, peers, leadership)
@@ -93,6 +99,7 @@ def create_member(
         leadership=leadership,
         reads=reads,
         passwords=password_offload,
+        offload=write_offload,
         messenger=messenger,
         clock=clock,
         random=random,
@@ -131,6 +138,7 @@ def create_member(
         callers=callers,
         admission=admission,
         reads=reads,
+        write_offload=write_offload,
         password_offload=password_offload,
         password_approvals=password_approvals,
         messenger=messenger,

@@ -418,6 +418,12 @@ def _password_metrics(running: RunningMember) -> Iterator[Metric]:
         running.driver.member.password_approvals.budgets.totals,
     )
     yield counter_by(
+        "write_offloads",
+        "Writes that this member evaluated for the leader, which accepted or ignored the result.",
+        "result",
+        running.driver.member.write_offload.totals,
+    )
+    yield counter_by(
         "password_offloads",
         "Passwords that this member hashed for the leader, which accepted or ignored the result.",
         "result",

@@ -17,6 +17,7 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
+from importlib.metadata import version
 
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk import diverged_marker
@@ -148,6 +149,7 @@ class RunningMember:
             snapshots=self.snapshots,
             clock=clock,
             random=random,
+            version=version("faunadb-kubernetes"),
             saved_time=self._time_keeper.load(),
             memory=memory,
             pacer=pacer,

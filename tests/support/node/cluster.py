@@ -343,6 +343,7 @@ class Host:
             snapshots=self.snapshots,
             clock=self.clock,
             random=rng,
+            version="1",
             memory=cluster.make_memory(),
             pacer=self.pacer,
         )

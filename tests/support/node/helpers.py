@@ -12,6 +12,18 @@ US_PER_HOUR = 3_600_000_000
 SECONDS = 100  # in ticks
 
 
+class NoOffload:
+    """The `WriteEvaluator` of a router that leaves all writes to the leader."""
+
+    version = ""
+
+    def start(self, *_: object) -> None:
+        """Decline the write."""
+
+    def on_response(self, *_: object) -> None:
+        """Ignore the response."""
+
+
 def value(outcome: object) -> object:
     assert isinstance(outcome, QueryResponse), outcome
     return json.loads(outcome.data)

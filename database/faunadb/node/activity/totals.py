@@ -45,7 +45,8 @@ class ShapeEntry(msgspec.Struct, eq=False, gc=False):
     is_complete: bool  # `shape.query` is neither truncated nor `OTHER`
     is_read_only: bool = False  # a prediction, which each evaluation checks
     no_login_version: int = -1  # the schema version in which it lacks the words of a login
-    offload_from_s: float = 0.0  # Until then, this member leaves its passwords to the leader.
+    offload_from_s: float = 0.0  # Until then, this member leaves all its work to the leader.
+    offload_debt: int = 0  # see `state/write_offload.py`
     is_large: bool = False
     next_sample_s: float = 0.0
 

@@ -20,7 +20,10 @@ from faunadb.raft.entries import MemberId
 
 
 class ForwardedWrites:
-    """The forwarded writes in progress. `overload` returns the error for one that must not wait."""
+    """The forwarded writes in progress. `overload` returns the error for one that must not wait.
+
+    Only members with the same `version` may evaluate writes for this one (safety rule 54).
+    """
 
     def __init__(
         self,
@@ -29,7 +32,10 @@ class ForwardedWrites:
         memory: MemoryBudget,
         totals: ShapeTotals,
         overload: Callable[[Call], TooManyPending | None],
+        *,
+        version: str,
     ) -> None:
+        self.version = version
         self._totals = totals
         self._overload = overload
         self._leadership = leadership
@@ -39,6 +45,7 @@ class ForwardedWrites:
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
         self._interrupted: set[tuple[MemberId, int]] = set()  # those that `disconnected` stops
         self._responses = defaultdict[MemberId, list[Forwarded]](list)
+        self._invited: set[MemberId] = set()  # Their last writes met others, so they get to help.
 
     def received(
         self, sender: MemberId, forwards: Sequence[Forward], message_bytes: int, now_s: float
@@ -48,6 +55,9 @@ class ForwardedWrites:
         memory = self._memory
         query_bytes = message_bytes // max(1, len(forwards))
         size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
+        leader = self._leadership.leader
+        if leader is not None and (leader.proposals.count or self._queries or len(forwards) > 1):
+            self._invited.add(sender)
         for forward in forwards:
             query = forward.query
             deadline_s = now_s + forward.query.timeout_ms / 1000
@@ -56,6 +66,10 @@ class ForwardedWrites:
             write.shape = self._totals.find(query)
             write.is_read_only = False
             write.hashed = forward.hashed
+            if forward.offloaded and forward.version == self.version:
+                write.offloaded = forward.offloaded
+            elif forward.offloaded:
+                write.is_offload_accepted = False
             if refusal := self._overload(write):
                 write.done(refusal)
             elif memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
@@ -101,10 +115,16 @@ class ForwardedWrites:
             if isinstance(outcome, DeadlineExceeded):
                 outcome = NotLeader()
         self._memory.clients.release(write.query.tenant.path, write.charged_bytes)
-        if isinstance(outcome, QueryResponse):
-            response = Forwarded(call, outcome, is_hash_accepted=write.hashed is not None)
-        elif isinstance(outcome, NotLeader):
+        if isinstance(outcome, NotLeader):
             response = Forwarded(call, not_leader=True)
         else:
-            response = Forwarded(call, error=encode_refusal(outcome))
+            response = Forwarded(
+                call,
+                outcome if isinstance(outcome, QueryResponse) else None,
+                b"" if isinstance(outcome, QueryResponse) else encode_refusal(outcome),
+                is_hash_accepted=write.hashed is not None,
+                is_result_accepted=write.is_offload_accepted,
+                invitation=self.version if sender in self._invited else "",
+            )
+            self._invited.discard(sender)
         self._responses[sender].append(response)

@@ -6,8 +6,10 @@ without validation (safety rule 1). A longer evaluation pauses, and its result i
 rule 51). A query that exceeds its budget there runs in a worker process, and is validated in the
 same way. No write waits for such a first attempt. After a conflict, a long write reserves what it
 has read and is evaluated again, and only the conflicting writes wait (`reservations.py`).
+A valid result from the member that forwarded the write replaces the evaluation (safety rule 54).
 
     write ─┬─ known request ID ─────────────► stored response, after ReadIndex
+           ├─ offloaded ── conflict check ──► as at the tip, where it starts after a conflict
            ├─ at the tip ─┬─ no effects ────► response after ReadIndex (safety rule 4)
            │              ├─ effects ───────► log entry ──► response after commit
            │              └─ pauses ── conflict check ──► log entry
@@ -93,6 +95,7 @@ from faunadb.node.overload.costs import ORDINARY_WRITE_S
 from faunadb.node.overload.pauses import WRITE_TURN_S, Evaluation, Failure, NoPlace
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import NOT_BEGUN, Done, Evaluated, NotLeader, Outcome, Query
+from faunadb.node.routing.messages import decode_offloaded
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.audit_budget import AuditBudget
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget
@@ -215,7 +218,9 @@ class Leader:
             write.done(error)
             return
         ts = self.timestamps.issue(now_us)
-        outcome = self._tip.evaluate(write, ts, may_pause=conflict is None)
+        outcome = self._take_offloaded(write, ts) or self._tip.evaluate(
+            write, ts, may_pause=conflict is None
+        )
         if isinstance(outcome, Evaluation):
             self.proposals.close_entry()  # Validation finds only the writes of later entries.
             now_s = self._clock.monotonic_s()
@@ -232,6 +237,18 @@ class Leader:
         else:
             evaluated = _with_retry_count(outcome, write.query.attempts_max - attempts_left)
             self._check_and_propose(write, evaluated, ts)
+
+    def _take_offloaded(self, write: Call, ts: int) -> Evaluated | None:
+        """Return the result that came with a write, if it is valid at `ts`. It serves only once."""
+        if not write.offloaded:
+            if write.is_offload_accepted:  # It had to wait after all.
+                write.is_offload_accepted = False
+            return None
+        evaluated = decode_offloaded(write.offloaded)
+        write.offloaded = b""
+        is_valid = self._is_valid(evaluated, ts) and self._tip.has_replaced(evaluated.effects)
+        write.is_offload_accepted = is_valid
+        return evaluated if is_valid else None
 
     def _on_failure(
         self, write: Call, outcome: Failure, attempts_left: int, conflict: Conflict | None = None
@@ -370,6 +387,7 @@ class Leader:
             first = self.timestamps.time_us
         if count and (ceiling := self.timestamps.raise_ceiling_above(first + count - 1)):
             self.propose(ceiling)
+        self.proposals.close_entry()  # Validation finds only the writes of later entries.
         index = self.proposals.last
         self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 

@@ -39,7 +39,6 @@ from faunadb.raft.events import ReadReady, ReadRequested, Role, RoleChange
 from faunadb.raft.state import NO_MEMBER
 from faunadb.store.catalog.index_survey import Survey, UnusableIndex
 from faunadb.store.history.mvcc_gc import Verify
-from faunadb.store.keyspace.ids import IdSource
 
 TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in about 40 ms at most.
 
@@ -87,7 +86,6 @@ class Leadership(LeaderRole, Proposer):
         self._clock = clock
         self._cluster_clock = cluster_clock
         self._disk_admission = disk_admission
-        self._ids: IdSource | None = None
         self._read_tokens = 0
 
     # ------------------------------------------------------------ requests
@@ -196,7 +194,6 @@ class Leadership(LeaderRole, Proposer):
             engine=self._engine,
             workers=self._workers,
             clock=self._clock,
-            generate_id=self._generate_id,
             verify=self._verify,
         )
         make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
@@ -337,10 +334,3 @@ class Leadership(LeaderRole, Proposer):
                 may_check = self._state.record.feature_level >= CHECKS_FEATURE_LEVEL
                 self._builder.start_builds(self.index_survey.checks if may_check else [])
             leader.write(self._builder.due_steps(has_spare_space=leader.has_spare_space))
-
-    def _generate_id(self, now_us: int) -> int:
-        if self._ids is None:
-            lease = self._state.lease
-            assert lease is not None, "a leader must lease a worker number before it evaluates"
-            self._ids = IdSource(lease.worker)
-        return self._ids.generate(now_us)

@@ -44,6 +44,7 @@ from faunadb.store.catalog.index_builds import BuildScanner, PendingBuild
 from faunadb.store.catalog.index_survey import Survey, SurveyScanner
 from faunadb.store.catalog.usage import exceeded_quota
 from faunadb.store.history.mvcc_gc import RemovalPlanner, Verify
+from faunadb.store.keyspace import mvcc
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.idempotency import (
     EvictionPlanner,
@@ -81,10 +82,7 @@ EvaluationDone = Callable[[Evaluated | FaunaError], None]
 
 
 class LeaderTip:
-    """The tip during one term. `tail` holds the log entries that `state` has not applied yet.
-
-    `generate_id` returns a new document ID for a time in microseconds.
-    """
+    """The tip during one term. `tail` holds the log entries that `state` has not applied yet."""
 
     def __init__(
         self,
@@ -95,7 +93,6 @@ class LeaderTip:
         engine: QueryEngine,
         workers: Workers,
         clock: Clock,
-        generate_id: Callable[[int], int],
         verify: Verify,
     ) -> None:
         self._term = term
@@ -103,7 +100,6 @@ class LeaderTip:
         self._overlay = state.overlay(tail)
         self._engine = engine
         self._workers = workers
-        self._generate_id = generate_id
         self._clock = clock
         schemas = SchemaCache()
         self._schemas = schemas
@@ -238,6 +234,16 @@ class LeaderTip:
             and window.covers(base)
             and not window.conflicts(effects.reads, base)
         )
+
+    def has_replaced(self, effects: Effects) -> bool:
+        """Return whether the tip has the versions that valid effects replace (safety rule 18)."""
+        tip = self._view().tip
+        ts = effects.snapshot_ts
+        for position, replaced_ts in effects.replaces:
+            found = mvcc.newest(tip, effects.writes[position][0], ts)
+            if replaced_ts != (found.ts if found and mvcc.is_live(found.raw, ts) else 0):
+                return False
+        return True
 
     def is_in_window(self, evaluated: Evaluated) -> bool:
         """Return whether all writes since the evaluation are still known."""
@@ -426,7 +432,8 @@ class LeaderTip:
         """Return a view of the root database. `reader` must read the tip."""
         schema_of = partial(self._schema, reader, ts)
         known_dead = self._overlay.dead_ranges.so_far()
-        return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
+        generate_id = self._state.generate_id
+        return self._engine.view(reader, schema_of, ts, generate_id, known_dead=known_dead)
 
     def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
         return self._schemas.as_of(reader, max(ts, self._overlay.last_ts), ts, scope)

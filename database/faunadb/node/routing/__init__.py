@@ -1,1 +1,1 @@
-"""Routing of requests: reads are served locally and writes are forwarded to the leader."""
+"""Routing of requests: reads are served locally, and writes are committed by the leader."""

@@ -17,7 +17,7 @@ from faunadb.errors import Malformed
 from faunadb.fql.auth.password_state import PasswordAttempt
 from faunadb.model.codec import HashResult, QueryResponse
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.requests import Query
+from faunadb.node.requests import Evaluated, Query
 from faunadb.node.tenants.rates import Usage
 from faunadb.ports import LogHold
 from faunadb.raft.entries import Index, MemberId
@@ -26,12 +26,15 @@ from faunadb.raft.entries import Index, MemberId
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """A query for the leader to evaluate. `call` matches the response to the request.
 
-    `hashed` saves the leader the hashing of the query's password (safety rule 44).
+    `hashed` saves the leader the hashing of the query's password (safety rule 44). `offloaded`
+    saves it the evaluation, if it has the sender's `version` (safety rule 54).
     """
 
     call: int
     query: Query
     hashed: HashResult | None = None
+    offloaded: bytes = b""  # the result of `encode_offloaded`, which only that version can decode
+    version: str = ""
 
 
 class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -42,6 +45,8 @@ class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
     error: bytes = b""  # a refusal, encoded by `error_codec`
     not_leader: bool = False  # the receiver is not the leader, or no longer is; resend the query
     is_hash_accepted: bool = False  # the leader has not discarded `Forward.hashed`
+    is_result_accepted: bool | None = None  # its decision on `Forward.offloaded`, if it made one
+    invitation: str = ""  # its version, if it has concurrent writes and so wants such results
 
 
 class ReadPointRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -184,6 +189,12 @@ class PasswordVerdict(msgspec.Struct, frozen=True, array_like=True, tag=19):
     error: bytes = b""  # a refusal, encoded by `error_codec`; empty for an approval
 
 
+class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag=20):
+    """A request to the leader for a worker number for the sender's `process` (safety rule 27)."""
+
+    process: bytes
+
+
 NodeMessage = (
     Forward
     | Forwarded
@@ -203,12 +214,20 @@ NodeMessage = (
     | CopyStatus
     | PasswordQuestion
     | PasswordVerdict
+    | LeaseRequest
 )
 Batchable = Sequence[Forward] | Sequence[Forwarded]
 NODE_MESSAGE_KIND = 1
 BATCH_BYTES_MAX = 64 * 1024  # a larger message is sent alone
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[NodeMessage] = msgspec.msgpack.Decoder(NodeMessage)
+decode_offloaded = msgspec.msgpack.Decoder(Evaluated).decode
+
+
+def encode_offloaded(evaluated: Evaluated) -> bytes:
+    """Encode a result for `Forward`. Its dead ranges hold only for this member's store."""
+    effects = msgspec.structs.replace(evaluated.effects, dead_ranges=())
+    return _encoder.encode(Evaluated(evaluated.response, effects))
 
 
 def encode_node_message(message: NodeMessage) -> bytes:

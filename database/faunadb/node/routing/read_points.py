@@ -142,6 +142,7 @@ class ReadPoints:
             for read in reads:
                 is_probe = read.query.is_probe
                 read.ts = point.ts if is_probe else ts
+                read.index = point.index
                 ts += not (is_probe or point.is_shared)
             if reads:
                 self._reads.read_at(point.index, reads)

@@ -1,9 +1,9 @@
 """Routing of each client query to the member that can evaluate it.
 
 A read-only query is evaluated locally, at a read point issued by the leader. Every other query goes
-to the leader, which may be this member. Clients are never redirected. A forwarded query carries its
-remaining timeout and a request ID, so it is applied at most once even if the router resends it. See
-safety rules 1, 6 and 7 in `docs/internals/safety.md`.
+to the leader, which may be this member, and can take a local result along. Clients are never
+redirected. A forwarded query carries its remaining timeout and a request ID, so it is applied at
+most once even if the router resends it. See safety rules 1, 6 and 7 in `docs/internals/safety.md`.
 
 `submit` adds a `Call` to the batch. `route_batch` takes the calls of a batch through each
 stage together: admit, classify, send the writes to the leader, and get a read point for the reads
@@ -94,6 +94,16 @@ class PasswordHasher(Protocol):
     def on_response(self, write: Call, *, is_accepted: bool) -> None: ...
 
 
+class WriteEvaluator(Protocol):
+    """The part of `state.write_offload.WriteOffload` that the router uses."""
+
+    version: str
+
+    def start(self, write: Call, forward: Callable[[Call], None]) -> Call | None: ...
+
+    def on_response(self, write: Call, response: Forwarded) -> None: ...
+
+
 class _KnownLeader(msgspec.Struct, frozen=True):
     """The leader that a router knows, or `NO_MEMBER`. `number` increases with every change."""
 
@@ -128,6 +138,7 @@ class Router:
         leadership: LeaderRole,
         reads: ReadEvaluator,
         passwords: PasswordHasher,
+        offload: WriteEvaluator,
         messenger: Messenger,
         clock: Clock,
         random: Random,
@@ -143,6 +154,7 @@ class Router:
         self._leader = _KnownLeader()
         self._has_no_leader = False  # as of the last tick, although it may still know of one
         self._passwords = passwords
+        self._offload = offload
         # Start at a random ID, because a leader may still respond to this member's last process.
         self._ids = count(int.from_bytes(random.bytes(CALL_ID_BYTES), "big") + 1)
         self.read_points = ReadPoints(leadership, reads, messenger, clock, self._ids)
@@ -245,7 +257,14 @@ class Router:
                 FAILURES.contain(Boundary.QUERY, error)
                 call.done(INTERNAL_ERROR_RESPONSE)
             else:
-                self._dispatch(call)
+                self._begin(call)
+
+    def _begin(self, call: Call) -> None:
+        """Route the first attempt of a call. A write may be evaluated here first, like a read."""
+        if call.is_read_only or not (trial := self._offload.start(call, self._dispatch)):
+            self._dispatch(call)
+        else:
+            self._reads.append(trial)
 
     def _stays_login(self, call: Call) -> bool:
         """Return whether a call that was admitted as a login is one. If not, route it again.
@@ -317,7 +336,9 @@ class Router:
             if (left_ms := int((write.deadline_s - now_s) * 1000)) > 0:
                 write.forward_id = next(self._ids)
                 query = replace(write.query, timeout_ms=left_ms)
-                forwards.append(Forward(write.forward_id, query, write.hashed))
+                result = (write.offloaded, self._offload.version) if write.offloaded else ()
+                write.offloaded = b""
+                forwards.append(Forward(write.forward_id, query, write.hashed, *result))
                 timely.append(write)
             else:
                 write.done(_abandoned(write, now_s, "The deadline passed before forwarding."))
@@ -331,6 +352,7 @@ class Router:
         """Handle the leader's response to a forwarded query."""
         if (write := self._forwarded.get(message.call)) is None:
             return
+        self._offload.on_response(write, message)
         if message.response is not None:
             if write.hashed is not None:
                 self._passwords.on_response(write, is_accepted=message.is_hash_accepted)

@@ -61,6 +61,7 @@ from faunadb.store.columns.cache import ColumnCache
 from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
 from faunadb.store.keyspace.blocks import key_of
+from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.pairs import SortedPairs
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import Lease, StateMetadata
@@ -117,6 +118,7 @@ class AppliedState:
         self._change_cache = ChangeCache(change_cache_keys)
         self.columns = ColumnCache(lambda: self.notified_ts, column_bytes_max, clock.monotonic_s)
         self._conflict_window_bytes = conflict_window_bytes
+        self._ids: IdSource | None = None
         self.generation = 0
         self.reopen(kv)
 
@@ -367,6 +369,13 @@ class AppliedState:
     def worker_number(self) -> int:
         """The worker number that this process has leased for document IDs, or 0 if it has none."""
         return lease.worker if (lease := self.lease) is not None else 0
+
+    def generate_id(self, now_us: int) -> int:
+        """Return a new document ID. The process must have a `lease`."""
+        if self._ids is None:
+            assert self.lease is not None, "a member must lease a worker number before it evaluates"
+            self._ids = IdSource(self.lease.worker)
+        return self._ids.generate(now_us)
 
     def cached_changes(
         self,

@@ -2,7 +2,8 @@
 
 A read waits until the member has applied the log entry of its read point. It then runs on the event
 loop, where it can pause. If it exceeds its budget there, it runs in a worker once the store has
-that entry. The safety rules are listed in `docs/internals/safety.md`.
+that entry. An offloaded write takes the same path, but never to a worker (`write_offload.py`). The
+safety rules are listed in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable, Sequence
@@ -29,6 +30,7 @@ from faunadb.node.requests import (
     NOT_BEGUN,
     Access,
     Cancel,
+    Evaluated,
     FeedRequest,
     Fql,
     NotLeader,
@@ -43,7 +45,6 @@ from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers, check_snapshot_is_kept
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
-from faunadb.raft.events import Role
 from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.columns.reading import CacheReads
 from faunadb.store.keyspace.ports import Reader
@@ -52,7 +53,7 @@ from faunadb.store.transaction import QueryView
 
 DATABASES_REPORTED_MAX = 500
 _STATE_REPLACED = "This member replaced its state while the query ran. Nothing was applied. Retry."
-_Result = QueryResponse | NotReadOnly
+_Result = QueryResponse | NotReadOnly | Evaluated
 
 
 def no_state_error() -> TooManyPending:
@@ -204,8 +205,7 @@ class LocalReads(ReadEvaluator):
         )
         if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
             call.shape.is_read_only = is_read_only
-        if is_read_only or self._core.role is Role.LEADER:  # The leader evaluates any other query.
-            self._engine.programs.keep(kind, schema, prepared)
+        self._engine.programs.keep(kind, schema, prepared)
         return is_read_only
 
     def _is_read_only_at(self, call: Call) -> bool:
@@ -270,11 +270,13 @@ class LocalReads(ReadEvaluator):
         return self._state.read()
 
     def _on_outcome(self, read: Call, outcome: _Result | Failure) -> None:
-        if not isinstance(outcome, OverBudget):
+        if isinstance(outcome, NoPlace):
+            self._state.run_queue.enqueue([read], self._read_batch)
+        elif isinstance(outcome, Evaluated) or not read.is_read_only:
+            read.on_done(read, outcome)
+        elif not isinstance(outcome, OverBudget):
             fits = self._fits(read.query, outcome)
             read.done(outcome if fits else self._memory.refuse(Refusal.RESULT))
-        elif isinstance(outcome, NoPlace):
-            self._state.run_queue.enqueue([read], self._read_batch)
         elif self._is_read_only_at(read):
             self._read_in_worker(read)
         else:
@@ -305,6 +307,14 @@ class LocalReads(ReadEvaluator):
         root_of = partial(self._root, read)
         try:
             check_snapshot_is_kept(state.record, read.ts)
+            if not read.is_read_only:
+                term = self._core.term
+                run = engine.execute_with_effects
+                (response, effects), _ = engine.metered(
+                    evaluation, root_of, run, (term, read.index), term
+                )
+                state.dead_ranges.add(effects.dead_ranges, read.ts)
+                return Evaluated(response, effects)
             response, root = engine.metered(
                 evaluation, root_of, engine.read, state.cached_changes, revision
             )
@@ -326,6 +336,10 @@ class LocalReads(ReadEvaluator):
         is_local = read.query.kind.access is Access.READ
         schema_of = partial(self._state.schema, reader, ts)
         dead = self._state.dead_ranges.at(ts)
+        if not read.is_read_only:
+            return self._engine.view(
+                reader, schema_of, ts, self._state.generate_id, known_dead=dead
+            )
         defer_id = defer_id_to_worker if is_local else defer_id_to_leader
         view = self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead)
         view.cache = CacheReads(self._state.columns)

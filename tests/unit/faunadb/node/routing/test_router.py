@@ -17,6 +17,7 @@ from faunadb.node.routing.read_points import PointDone
 from faunadb.node.routing.router import RESEND_DELAY_S, Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
+from support.node.helpers import NoOffload
 
 LATE = encode_refusal(DeadlineExceeded("The deadline passed before the query began."))
 
@@ -84,6 +85,7 @@ def make_router(
         leadership=follower,
         reads=follower,
         passwords=follower,
+        offload=NoOffload(),
         messenger=follower,
         clock=clock or Fixed(),
         random=Fixed(first),

@@ -38,6 +38,7 @@ from faunadb.node.routing.read_points import PointDone
 from faunadb.node.routing.router import Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
+from support.node.helpers import NoOffload
 
 NO_LEADER, ME, OTHER, THIRD = MemberId(0), MemberId(1), MemberId(2), MemberId(3)
 SUCCESS = QueryResponse(200, b'"yes"', "", 5, 1)
@@ -68,6 +69,7 @@ class FakeMember:
             leadership=self,
             reads=self,
             passwords=self,
+            offload=NoOffload(),
             messenger=self,
             clock=self,
             random=self,
