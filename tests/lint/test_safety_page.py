@@ -21,7 +21,7 @@ def _functions() -> frozenset[str]:
 
 
 FUNCTIONS = _functions()
-RULES = [*(str(number) for number in range(1, 54)), *(f"M{number}" for number in range(1, 19))]
+RULES = [*(str(number) for number in range(1, 55)), *(f"M{number}" for number in range(1, 19))]
 
 
 def test_every_rule_is_listed_once() -> None:

@@ -24,6 +24,7 @@ from mutation.loads import MUTATIONS as LOADS
 from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
+from mutation.offload import MUTATIONS as OFFLOAD
 from mutation.operator_decisions import MUTATIONS as OPERATOR
 from mutation.passwords import MUTATIONS as PASSWORDS
 from mutation.pauses import MUTATIONS as PAUSES
@@ -45,6 +46,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *NETWORK,
     *NODE,
     *PAUSES,
+    *OFFLOAD,
     *COMMIT_TIME,
     *STALLS,
     *STATE,

@@ -387,7 +387,7 @@ class Leader:
             first = self.timestamps.time_us
         if count and (ceiling := self.timestamps.raise_ceiling_above(first + count - 1)):
             self.propose(ceiling)
-        self.proposals.close_entry()  # Validation finds only the writes of later entries.
+        self.proposals.close_entry()  # A write at this point is validated against later entries.
         index = self.proposals.last
         self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 

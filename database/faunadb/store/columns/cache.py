@@ -155,9 +155,8 @@ class ColumnCache:
                     table.ids.append(int.from_bytes(key[_ID]))
                     if len(table.ids) > table.writes_max:
                         self._shorten_log(table, transaction.ts)
-            for key, _ in (
-                transaction.loaded if tables else ()
-            ):  # These versions have earlier times.
+            loaded = transaction.loaded if tables else ()
+            for key, _ in loaded:  # These versions have earlier times.
                 if table := tables.get(key[: keys.HEAD_BYTES]):
                     self.drop(table)
             if transaction.loaded or writes is not transaction.writes:
