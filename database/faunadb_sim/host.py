@@ -659,6 +659,10 @@ class Host:
         self._is_batch_open, self._is_ending_batch = False, True
         self.process.member.end_batch()
         self._is_ending_batch = False
+        totals = self.process.member.write_offload.totals
+        for result, count in totals.items():
+            self.scheduler.coverage[f"offloaded write {result}"] += count
+            totals[result] = 0
         self.process.set_timer()
         if self.process.member.has_backlog:
             self._open_batch()

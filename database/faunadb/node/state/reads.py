@@ -205,7 +205,8 @@ class LocalReads(ReadEvaluator):
         )
         if call.shape and call.shape.is_complete and not isinstance(prepared, QueryResponse):
             call.shape.is_read_only = is_read_only
-        self._engine.programs.keep(kind, schema, prepared)
+        if is_read_only or self._state.lease:  # Without one, it evaluates no write.
+            self._engine.programs.keep(kind, schema, prepared)
         return is_read_only
 
     def _is_read_only_at(self, call: Call) -> bool:

@@ -89,7 +89,7 @@ def test_forwarded_writes_share_a_message_an_entry_and_a_record(three: Cluster) 
     three.pump()
 
     assert list(range(10)) == [value(outcome) for outcome in only(submitted)]
-    assert [10] == entry_sizes(leader, before)
+    assert [10, 0] == entry_sizes(leader, before), "and the lease of the invited follower"
     assert keys_before + 1 == request_keys(leader)
 
 
