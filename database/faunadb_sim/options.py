@@ -72,6 +72,8 @@ class Options(msgspec.Struct, frozen=True):
     turn_ends: float  # the probability that an evaluation pauses after a read of the store
     long_queries: float  # writes that exceed the event loop's step budget
 
+    offload_pause_s: float  # for which members leave a contended write to the leader
+
     release_s: float  # virtual time between software releases; 0 for a single version
 
     quorum_first: bool  # after fault injection, a minority stays down until a write succeeds
@@ -156,6 +158,7 @@ def generate_options(seed: int) -> Options:
         turn_ends=maybe(0.5, 0.02, 0.3),
         reports_s=maybe(0.15, 0.5, 2.5),
         column_bytes=rng.choice([0, 12_000, 12_000, *[10**6] * 5]),
+        offload_pause_s=rng.choice([0.0, 0.1, 5.0]),
     )
     if 0 < options.index_builds < 0.4:  # a few of these seeds concentrate on large builds
         options = msgspec.structs.replace(options, index_builds=2.0, items=ITEMS_IN_PARTS)

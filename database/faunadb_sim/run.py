@@ -31,6 +31,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import msgspec
 
@@ -40,6 +41,7 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.steady_time import STEP_MAX_US
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Outcome
+from faunadb.node.state import write_offload
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
 from faunadb_sim import disaster_recovery, history
@@ -173,7 +175,8 @@ class Simulation:
         violation = ""
         report, FAILURES.report = FAILURES.report, _raise_unless_injected
         try:
-            with small_column_cache(self.scheduler.seed):
+            pause = patch.object(write_offload, "PAUSE_S", self.options.offload_pause_s)
+            with small_column_cache(self.scheduler.seed), pause:
                 self._run_phases()
         except Exception as error:  # a crash in the product must also be reported with its seed
             frame = traceback.extract_tb(error.__traceback__)[-1]

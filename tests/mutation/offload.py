@@ -11,7 +11,7 @@ MUTATIONS = (
         old="is_valid = self._is_valid(evaluated, ts) and ",
         new="is_valid = ",
         test=f"{TESTS}::test_conflict_costs_the_client_no_retry",
-        violations=("not linearizable", "misses an earlier write"),
+        violations=("not linearizable", "misses an earlier write", "no state is stale"),
     ),
     Mutation(
         name="offloaded write sees a stale time",

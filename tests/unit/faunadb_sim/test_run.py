@@ -101,6 +101,19 @@ def test_bursts_of_requests_form_batches() -> None:
 
 
 @pytest.mark.slow
+def test_members_evaluate_writes_while_they_lag_and_leaders_and_clocks_change() -> None:
+    options = msgspec.structs.replace(
+        fault_free_options(), clients=6, think_ms=2, fault_phase_s=4, learner=True
+    )
+    faults = {"transfers": 1.0, "slow_disks": 1.0, "clogs": 1.0, "clock_jumps": 2.0, "skew_s": 3600}
+    result = Simulation(1, options=msgspec.structs.replace(options, **faults)).run()
+
+    assert "" == result.violation
+    assert result.coverage["offloaded write accepted"] > 50
+    assert result.coverage["offloaded write ignored"] > 10
+
+
+@pytest.mark.slow
 def test_index_is_built_in_parts_while_leadership_moves() -> None:
     options = msgspec.structs.replace(
         fault_free_options(), index_builds=2.0, items=ITEMS_IN_PARTS, transfers=2.0, clients=1
