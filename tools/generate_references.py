@@ -336,6 +336,7 @@ def metrics() -> Iterator[str]:
         "faunadb_queue_refusals": ("queue", "lane"),
         "faunadb_transaction_mismatch_timestamp_seconds": ("txn_ts", "documents"),
         "faunadb_write_limit_bytes_per_second": ("receiver",),
+        "faunadb_write_offloads": ("result",),
     }
     yield _metric_table(
         render_metrics(member, member, member, member, member, standby=member), member_labels

@@ -1,6 +1,7 @@
 """The output of the encoders, compared with the samples in the corpus."""
 
 import copy
+from itertools import takewhile
 from typing import Any
 
 import msgspec
@@ -19,10 +20,15 @@ OPTIONAL_FORMATS = {
     "peer load message": "no client is moved to a member that does not respond",
     "peer root secret notice": "a member that ignores it keeps the secrets of its own file",
 }
-# The same for the last field of a node message.
+# The same for a kind of node message, and for the last fields of one.
+OPTIONAL_MESSAGES = {"LeaseRequest": "it is sent only to a leader of the same version"}
 OPTIONAL_FIELDS = {
     "hashed": "a leader that ignores it hashes the password itself",
     "is_hash_accepted": "without it, a member only leaves the next passwords to the leader",
+    "offloaded": "a leader that ignores it evaluates the query itself",
+    "version": "it belongs to `offloaded`",
+    "is_result_accepted": "without it, a member counts nothing",
+    "invitation": "without it, a member leaves all writes to the leader",
 }
 # The same for a field of a JSON format. Without a sample of the clocks, a time is not converted.
 OPTIONAL_KEYS = {"backup manifest": "clock", "read point": "clocks"}
@@ -34,6 +40,8 @@ def without_optional_fields(samples: dict[str, Any]) -> dict[str, Any]:
     """Return the samples of node messages as a version with only the required fields has them."""
     labels: dict[bytes, str] = {}
     for label, sample in samples.items():
+        if label.split()[0] in OPTIONAL_MESSAGES:
+            continue
         message = msgspec.msgpack.decode(bytes.fromhex(sample["bytes"]))
         fields = sample["fields"]
         is_batch = list(fields) == ["messages"]
@@ -41,7 +49,7 @@ def without_optional_fields(samples: dict[str, Any]) -> dict[str, Any]:
             zip(message[-1], fields["messages"], strict=True) if is_batch else [(message, fields)]
         )
         for values, named in parts:
-            if named and list(named)[-1] in {*OPTIONAL_FIELDS, *RETIRED_FIELDS}:
+            for _ in takewhile({*OPTIONAL_FIELDS, *RETIRED_FIELDS}.__contains__, reversed(named)):
                 values.pop()
         labels.setdefault(msgspec.msgpack.encode(message), label)
     return {label: {"bytes": data.hex()} for data, label in labels.items()}

@@ -34,7 +34,7 @@ class Finding(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Saved(msgspec.Struct, frozen=True, array_like=True):
-    wrote_until_s: float  # a Unix time; 0 if it never evaluated writes, and infinity while it does
+    led_until_s: float  # a Unix time; 0 if it never evaluated writes, and infinity while it does
     found_s: tuple[tuple[Finding, float], ...] = ()
 
 
@@ -46,14 +46,14 @@ class Findings:
         self._now_s = now_s
         saved = read_volatile(files, FINDINGS_FILE, _MAGIC, _Saved)
         saved = saved or _Saved(math.inf if DIRECTORY in files.list("") else 0)
-        self._wrote_until_s = min(saved.wrote_until_s, now_s())
+        self._led_until_s = min(saved.led_until_s, now_s())
         self.found_s = dict(saved.found_s)
         self.pending: Damage | None = None  # for `track` to record
 
     def record(self, logger: Logger, damage: Damage) -> None:
         """Store and log a finding. This blocks."""
         finding = Finding(
-            damage.part, damage.was_candidate or self._wrote_until_s > damage.verified_s
+            damage.part, damage.was_candidate or self._led_until_s > damage.verified_s
         )
         self.found_s = {**self.found_s, finding: self._now_s()}  # Another thread may iterate it.
         self._save()
@@ -75,7 +75,7 @@ class Findings:
             is_writing = leadership.leader is not None or idle_s < OFFLOAD_PERIOD_S
             if recorded != (current := (leadership.started_count, is_writing)):
                 if leadership.started_count or idle_s < math.inf:
-                    self._wrote_until_s = math.inf if is_writing else self._now_s()
+                    self._led_until_s = math.inf if is_writing else self._now_s()
                 await asyncio.to_thread(self._save)
                 recorded = current
             if damage := self.pending:
@@ -88,7 +88,7 @@ class Findings:
 
     def _save(self) -> None:
         """Overwrite the file in place, which also works on a full volume."""
-        saved = _Saved(self._wrote_until_s, tuple(self.found_s.items()))
+        saved = _Saved(self._led_until_s, tuple(self.found_s.items()))
         if overwrite_volatile(self._files, FINDINGS_FILE, _MAGIC, saved):
             with suppress(OSError), closing(self._files.open(FINDINGS_FILE)) as file:
                 file.fdatasync()
