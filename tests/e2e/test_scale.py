@@ -6,14 +6,16 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from devcluster import deploy
 from devcluster.cluster import Cluster
 from devcluster.deploy import Database
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.enums import ConditionType
-from support.e2e.documents import overflow_log
-from support.e2e.topology import FAST_UPDATES, Topology, under_light_load
+from support.e2e.documents import SMALL_MEGABYTES, overflow_log
+from support.e2e.services import member_metrics
+from support.e2e.topology import FAST_UPDATES, Topology, under_light_load, under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -25,6 +27,27 @@ def topology(installed: Database) -> Topology:
     installed.create(deploy.manifest(installed.cluster, updateStrategy=FAST_UPDATES))
     installed.await_ready()
     return Topology(installed)
+
+
+def accepted_results(database: Database, pod: str) -> float:
+    """Return the number of writes that a member has evaluated and the leader has accepted."""
+    families = text_string_to_metric_families(member_metrics(database, pod))
+    (samples,) = [each.samples for each in families if each.name == "faunadb_write_offloads"]
+    return next(each.value for each in samples if each.labels["result"] == "accepted")
+
+
+def test_new_members_evaluate_writes_without_a_change_of_the_clients(topology: Topology) -> None:
+    database = topology.database
+    three = set(topology.voters())
+    with under_load(database, "offload", clients=12, megabytes=SMALL_MEGABYTES):
+        topology.scale(5)
+        topology.await_stable(5)
+        added = set(topology.voters()) - three
+        assert 2 == len(added)
+        topology.await_true(
+            "the leader accepts results from both new members",
+            lambda: all(accepted_results(database, pod) for pod in added),
+        )
 
 
 def test_kubectl_scale_adds_and_removes_members(topology: Topology) -> None:
