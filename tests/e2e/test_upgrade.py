@@ -2,31 +2,24 @@
 
 import contextlib
 import json
-import os
 import re
 import shlex
 import shutil
-import sys
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
-from operator import methodcaller
 from pathlib import Path
 
 import pytest
 
 from devcluster import deploy
 from devcluster.api import Json
-from devcluster.builders import BUILD_SECONDS_MAX
 from devcluster.cluster import Cluster
-from devcluster.commands import run, wait_for
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
-from devcluster.failures import Unavailable
-from devcluster.images import TARGETS, Image, ensure_image
+from devcluster.images import ensure_image
 from devcluster.paths import REPOSITORY
-from devcluster.providers.local.cluster import each_of
-from devcluster.providers.local.node import Node
 from fauna_client import QueryError, fql
 from fauna_operator.model.api.cluster.versions import released_level
 from fauna_operator.model.api.units import iso
@@ -37,15 +30,14 @@ from released_versions import released_versions
 from support.e2e import sites as guide
 from support.e2e.backups import STORE_REF, TIMEOUT_S, BackupEnv, backup_env, take_retained_backup
 from support.e2e.documents import assert_documents_intact
-from support.e2e.releases import Release
 from support.e2e.restores import Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.sites import Sites, await_following, await_status, two_sites
 from support.e2e.terminal import Terminal
 from support.e2e.topology import FAST_UPDATES, Topology, follower, pod_uids, under_load
+from support.e2e.versions import Version, load_version
 from support.upgrade import WORKING_TREE, Tree, previous_version, released_version
 from support.upgrade.application import Application
-from support.yaml_text import load_yaml
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 MEGABYTES = 2
@@ -60,46 +52,6 @@ ENV PYTHONPATH=/opt/older:/opt/code
 """
 
 
-@dataclass(frozen=True)
-class Version:
-    """A source tree, and the Kubernetes cluster with that tree's images."""
-
-    tree: Tree
-    cluster: Cluster
-
-    @property
-    def member_image(self) -> str:
-        return self.cluster.images["faunadb"]
-
-    @property
-    def crds(self) -> Path:
-        return (self.tree.chart / "files/crds").resolve()
-
-    def install(self, folder: Path, *namespaces: str) -> None:
-        """Install or upgrade to this version's chart, with its CRDs, in the first namespace."""
-        Release(self.cluster, namespaces[0], folder).upgrade(
-            *("replicas=1", "admissionPolicies.enabled=false"),
-            f"watchNamespaces={{{','.join(namespaces)}}}",
-            chart=self.tree.chart,
-        )
-        for path in self.crds.glob("*.yaml"):
-            served = json.loads(self.cluster.kubectl("get", "-f", str(path), "-o", "json"))
-            assert schemas(load_yaml(path.read_text())) == schemas(served), path.name
-
-
-def schemas(crd: Json) -> list[Json]:
-    return [version["schema"] for version in crd["spec"]["versions"]]
-
-
-def build_images(tree: Tree) -> list[Image]:
-    """Build a tree's images with its own tools, so that they have its Debian and its Python."""
-    environment = {**os.environ, "PYTHONPATH": str(tree.root / "tools")}
-    build = (sys.executable, "-m", "devcluster.images")
-    output = run(*build, environment=environment, seconds_max=BUILD_SECONDS_MAX)
-    [tag] = set(re.findall(r"^docker\.io/\S+:(\w+) ", output, re.MULTILINE))
-    return [Image(target, tag) for target in TARGETS]
-
-
 def load_database_code(kubernetes: Cluster, tree: Tree) -> Version:
     """Load an image with a tree's database on today's Python and libraries, which is quick."""
     context = tree.root.with_name("context")
@@ -107,20 +59,6 @@ def load_database_code(kubernetes: Cluster, tree: Tree) -> Version:
     (context / ".dockerignore").write_text("*\n!code\n")
     (context / "Dockerfile").write_text(OLDER_CODE.format(image=kubernetes.images["faunadb"]))
     return load_version(kubernetes, tree, lambda _: [ensure_image("faunadb", context)])
-
-
-def load_version(
-    kubernetes: Cluster, tree: Tree, build: Callable[[Tree], list[Image]] = build_images
-) -> Version:
-    """Build a tree's images, and load them into every node."""
-    machines = kubernetes.machines.nodes.values() if kubernetes.machines else ()
-    nodes = [node for node in machines if isinstance(node, Node)]
-    if not nodes:
-        raise Unavailable("This cluster cannot load another image. Set FAUNA_TEST_PROVIDER=local.")
-    images = build(tree)
-    for image in images:
-        each_of(nodes, methodcaller("load", image.archive))
-    return Version(tree, replace(kubernetes, images={i.target: i.reference for i in images}))
 
 
 @contextlib.contextmanager
