@@ -19,6 +19,7 @@ from fauna_plugin.commands.troubleshooting import logs, report
 from fauna_plugin.kubectl import Kubectl, Refused
 from faunadb.cli.completion import completion_examples, kubectl_completions, shell_argument
 from faunadb.cli.groups import HELP_SETTINGS, Group, examples, walk
+from faunadb.cli.output import echo, escape
 
 
 def _kubectl_option(*declarations: str, **settings: Any) -> click.Option:
@@ -83,7 +84,7 @@ def completion(kubectl: Kubectl, shell: str) -> None:
     This is the script of kubectl itself, so you do not need it if kubectl is completed already.
     kubectl 1.26 or later asks kubectl_complete-fauna, which is installed beside this plugin.
     """
-    click.echo(kubectl.text("completion", shell), nl=False)
+    echo(kubectl.text("completion", shell), nl=False)
 
 
 commands.add_section("Getting started", status, shell, console)
@@ -105,12 +106,12 @@ def main() -> None:
     try:
         commands(prog_name="kubectl fauna")
     except Refused as refused:
-        sys.exit(str(refused))
+        sys.exit(escape(str(refused)))
 
 
 def complete() -> None:
     """Print the completions of the last argument. kubectl runs this as `kubectl_complete-fauna`."""
-    click.echo("\n".join(kubectl_completions(commands, sys.argv[1:])))
+    echo("\n".join(kubectl_completions(commands, sys.argv[1:])))
 
 
 if __name__ == "__main__":

@@ -4,8 +4,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-import click
-
 from fauna_operator.model.objects import Object
 from fauna_plugin.kubectl import CLUSTER, Kubectl
 from fauna_plugin.lifecycle import require_awake
@@ -13,6 +11,7 @@ from fauna_plugin.member_client import client_port_context, client_port_server_n
 from fauna_plugin.root_secret import root_secret
 from fauna_plugin.tunnel import tunnel
 from faunadb.cli.connection import Connection
+from faunadb.cli.output import echo
 
 
 @contextmanager
@@ -21,7 +20,7 @@ def forward_client_port(kubectl: Kubectl, cluster: Object, port: int = 0) -> Ite
     require_awake(cluster)
     name = cluster["metadata"]["name"]
     tls = client_port_context(kubectl, cluster)
-    report = partial(click.echo, err=True)
+    report = partial(echo, err=True)
     server_name = client_port_server_name(cluster)
     with tunnel(kubectl, name, tls, report, port, server_name=server_name) as local_port:
         yield f"http://127.0.0.1:{local_port}"

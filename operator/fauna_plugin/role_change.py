@@ -26,7 +26,7 @@ from fauna_plugin.kubectl import CLUSTER, ROLE_CHANGE, Kubectl, NotFound, Refuse
 from fauna_plugin.waiting import wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt, withdraw
 from faunadb.cli.options import Duration, option_group
-from faunadb.cli.output import show_result
+from faunadb.cli.output import echo, show_result
 
 timeout_option = click.option(
     "--timeout",
@@ -157,7 +157,7 @@ class RoleChangeRequest:
                 "spec": {**spec, **{key: value for key, value in fields.items() if value}},
             }
         )
-        click.echo(f"{KIND} {self.name}", err=True)
+        echo(f"{KIND} {self.name}", err=True)
 
     def await_offer(self, *, accept_data_loss: bool = False) -> None:
         """Wait for the consent, and show it. A loss that is not accepted withdraws the request."""
@@ -168,7 +168,7 @@ class RoleChangeRequest:
             raise Refused(
                 f"{consent.message}\nNothing was changed. To proceed, add --accept-data-loss."
             )
-        click.echo(consent.message, err=True)
+        echo(consent.message, err=True)
         self.code = consent.code
 
     def confirm(self, **fields: object) -> None:

@@ -18,7 +18,7 @@ from fauna_plugin.kubectl import CLUSTER, Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import get_unpaused
 from fauna_plugin.specs import SpecPatch, cluster_spec
 from fauna_plugin.waiting import wait_with_progress
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 SECRET_BYTES = 32
 CHANGED = "fauna.dev/root-secret-version"  # changing this annotation wakes the operator
@@ -83,7 +83,7 @@ def rotate_root_secret(
     written = _patch(kubectl, "secret", source, {"data": {key: b64encode(value.encode()).decode()}})
     annotations = {CHANGED: written["metadata"]["resourceVersion"]}
     _patch(kubectl, CLUSTER, name, {"metadata": {"annotations": annotations}})
-    click.echo(f"{name}: the new root secret is in key {key} of Secret {source}")
+    echo(f"{name}: the new root secret is in key {key} of Secret {source}")
     result = {"secret_name": source, "key": key}
     if no_wait:
         show_result(result)

@@ -29,6 +29,7 @@ from fauna_plugin.arguments import names_of
 from fauna_plugin.kubectl import BACKUP, CLUSTER, STORE, Kubectl, Refused
 from fauna_plugin.manifests import copied_spec, object_store
 from fauna_plugin.specs import backup_spec
+from faunadb.cli.output import echo
 
 STYLE_FIELDS = {"true": "forcePathStyle", "false": "virtualHostedStyle"}  # by `path_style`
 # For each URL scheme: the field of a store, the fields for the URL's host and path, and the
@@ -213,7 +214,7 @@ def store_reference(kubectl: Kubectl, storage: Manifest) -> Manifest:
 
 def _create_store(kubectl: Kubectl, name: str, store: BackupStore) -> None:
     kubectl.create(object_store(name, store.as_dict))
-    click.echo(f"created {STORE_KIND} {name} for {store.address}", err=True)
+    echo(f"created {STORE_KIND} {name} for {store.address}", err=True)
 
 
 def live_stores(kubectl: Kubectl) -> dict[str, BackupStore]:

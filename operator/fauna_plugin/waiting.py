@@ -5,12 +5,10 @@ import sys
 import time
 from collections.abc import Callable
 
-import click
-
 from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.kubectl import NotFound, Refused
-from faunadb.cli.output import show_result
+from faunadb.cli.output import echo, show_result
 
 POLL_S = 1.0
 # A short wait polls more often, so that it adds only about a tenth to the time of the operation.
@@ -64,7 +62,7 @@ def wait_with_progress(
         if now - started_s >= timeout_s:
             raise TimeoutError(line)
         if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
-            click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
+            echo(f"[{now - started_s:5.0f} s] {line}", err=True)
             printed = line
             printed_at_s = now
         time.sleep(min(POLL_S, max(POLL_S_MIN, POLL_SHARE * (now - started_s))))

@@ -13,6 +13,7 @@ import click
 from fauna_operator.model import names
 from fauna_operator.model.objects import Object
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
+from faunadb.cli.output import echo
 
 ATTEMPTS_MAX = 10  # an attempt fails if the operator writes the status at the same moment
 INTERRUPTED = 130  # the exit code of a shell command after Ctrl-C
@@ -30,7 +31,7 @@ def on_interrupt(clean_up: Callable[[], str]) -> Iterator[None]:
         try:
             yield
         except KeyboardInterrupt:
-            click.echo(f"\n{clean_up()}", err=True)
+            echo(f"\n{clean_up()}", err=True)
             raise click.exceptions.Exit(INTERRUPTED) from None
 
 

@@ -49,7 +49,8 @@ def test_no_module_uses_a_banned_call(folder: str) -> None:
 
 
 def test_commands_print_through_the_function_that_escapes_control_characters() -> None:
-    paths = (ROOT / "database/faunadb/cli").rglob("*.py")
+    folders = (ROOT / "database/faunadb/cli", ROOT / "operator/fauna_plugin")
+    paths = [path for folder in folders for path in folder.rglob("*.py")]
     printing = [path.name for path in paths if re.search(r"click\.s?echo\b", path.read_text())]
 
     assert ["output.py"] == printing

@@ -14,6 +14,7 @@ from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.member_client import TIMEOUT_S
 from fauna_plugin.root_secret import root_secret_command
 from fauna_plugin.specs import cluster_spec
+from faunadb.cli.output import echo
 
 
 @click.command()
@@ -42,9 +43,9 @@ def console(kubectl: Kubectl, name: str, port: int, *, no_browser: bool) -> None
         with forward_client_port(kubectl, cluster, port) as endpoint:
             address = f"{endpoint}/console/"
             _require_console(name, address)
-            click.echo(f"The console of {name} is at {address}")
-            click.echo("Sign in with any key. To print the root secret, run:\n")
-            click.echo(f"  {root_secret_command(kubectl, cluster)}\n\nPress Ctrl-C to stop.")
+            echo(f"The console of {name} is at {address}")
+            echo("Sign in with any key. To print the root secret, run:\n")
+            echo(f"  {root_secret_command(kubectl, cluster)}\n\nPress Ctrl-C to stop.")
             sys.stdout.flush()
             if not no_browser:
                 webbrowser.open(address)

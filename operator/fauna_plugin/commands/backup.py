@@ -20,7 +20,7 @@ from fauna_plugin.lifecycle import require_awake
 from fauna_plugin.specs import backup_spec
 from fauna_plugin.waiting import follow_to_end
 from faunadb.cli.groups import Group, examples
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 
 @click.group(
@@ -100,7 +100,7 @@ def create(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
     require_awake(kubectl.get(CLUSTER, cluster))
     name = name or manifests.timestamped_name(cluster)
     created = kubectl.create(manifests.backup(name, cluster, verify.title()))
-    click.echo(f"FaunaBackup {name}", err=True)
+    echo(f"FaunaBackup {name}", err=True)
     if no_wait:
         show_result(created, name)
     else:

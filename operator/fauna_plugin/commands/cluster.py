@@ -17,7 +17,7 @@ from fauna_plugin.root_secret import rotate_root_secret
 from fauna_plugin.specs import change_spec, cluster_spec
 from fauna_plugin.waiting import wait_with_progress
 from faunadb.cli.groups import Group, examples
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 
 @click.group(
@@ -127,7 +127,7 @@ def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) ->
     change_spec(
         kubectl, name, {"tls": {"caRotation": {"requestedAt": request, "immediate": immediate}}}
     )
-    click.echo(f"{name}: requested a CA rotation")
+    echo(f"{name}: requested a CA rotation")
     if no_wait:
         show_result(kubectl.get(CLUSTER, name))
         return

@@ -33,7 +33,7 @@ from fauna_plugin.specs import cluster_spec
 from fauna_plugin.stores import live_stores
 from fauna_plugin.waiting import is_observed, wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 WAS_WRITABLE = f"{names.GROUP}/read-only-for-move"  # on a FaunaDatabase that the command has closed
 CLOSED_MODES = "ReadOnly", "Disabled"
@@ -193,7 +193,7 @@ class _Move:
             since = database["status"]["modeChangeTime"]
             if since == loaded:
                 break
-            click.echo(f"The database has refused writes since {since}.", err=True)
+            echo(f"The database has refused writes since {since}.", err=True)
             source = {**self.backups, "readOnlySince": since}
             self._restore("move", source, dry_run=False, may_replace=may_replace)
             database = _wait_for(self.kubectl, self.name, self._refuses_writes)
@@ -230,7 +230,7 @@ class _Move:
             earlier = None
         if earlier is None:
             kubectl.create(manifests.restore_database(name, source, target, dry_run=dry_run))
-        click.echo(f"FaunaRestore {name} in namespace {kubectl.namespace()}", err=True)
+        echo(f"FaunaRestore {name} in namespace {kubectl.namespace()}", err=True)
         start_load(kubectl, name, may_replace=may_replace)
         fetch = partial(kubectl.get, RESTORE, name)
         describe = partial(load_progress, kubectl)

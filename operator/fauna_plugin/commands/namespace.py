@@ -18,7 +18,7 @@ from fauna_plugin.commands.volume import delete_pvcs
 from fauna_plugin.kubectl import BACKUP, CLUSTER, DATABASE, ROLE_CHANGE, Kubectl, NotFound, Refused
 from fauna_plugin.specs import change_spec
 from faunadb.cli.groups import Group
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 KINDS_WITH_FINALIZERS = (BACKUP, DATABASE, ROLE_CHANGE)
 
@@ -48,7 +48,7 @@ def finish_namespace_deletion(kubectl: Kubectl) -> None:
             with suppress(NotFound):
                 kubectl.set_spec("pv", volume, {"persistentVolumeReclaimPolicy": "Retain"})
                 retained[_name(pvc)] = volume
-                click.echo(f"retained PersistentVolume {volume} of PVC {_name(pvc)}")
+                echo(f"retained PersistentVolume {volume} of PVC {_name(pvc)}")
     for cluster in kubectl.find(CLUSTER):
         with suppress(NotFound):
             change_spec(kubectl, _name(cluster), {"deletionProtection": False})
@@ -58,10 +58,10 @@ def finish_namespace_deletion(kubectl: Kubectl) -> None:
     for kind in KINDS_WITH_FINALIZERS:
         for item in kubectl.find(kind):
             _remove_finalizers(kubectl, kind, item)
-    click.echo(f"namespace {namespace} can now be removed; to use the volumes, create it again")
+    echo(f"namespace {namespace} can now be removed; to use the volumes, create it again")
     labels = (pvc["metadata"]["labels"][names.CLUSTER] for pvc in pvcs)
     for name in sorted(set(labels)):
-        click.echo(f"and run: kubectl fauna -n {namespace} volume rebind {name}")
+        echo(f"and run: kubectl fauna -n {namespace} volume rebind {name}")
     show_result({"volumes": retained})
 
 
@@ -71,7 +71,7 @@ def _remove_finalizers(kubectl: Kubectl, kind: str, item: Object) -> None:
     if others != finalizers:
         with suppress(NotFound):
             kubectl.merge(kind, _name(item), {"metadata": {"finalizers": others}})
-            click.echo(f"removed the finalizer of {item['kind']} {_name(item)}; its data is kept")
+            echo(f"removed the finalizer of {item['kind']} {_name(item)}; its data is kept")
 
 
 def _name(item: Object) -> str:

@@ -19,7 +19,7 @@ from fauna_plugin.stores import StoreOptions, store_options, store_reference
 from fauna_plugin.waiting import follow_to_end, wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt, withdraw
 from faunadb.cli.options import option_group, typed
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 # The phases before any member is stopped.
 PREPARING_PHASES = (
@@ -174,7 +174,7 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **val
     name = kubectl.create(manifest)["metadata"]["name"]
     cancel = partial(withdraw, kubectl, RESTORE, name, in_place, partial(_obstacle, kubectl))
     with on_interrupt(cancel if in_place else partial(_continues, kubectl, name, to)):
-        click.echo(f"FaunaRestore {name}", err=True)
+        echo(f"FaunaRestore {name}", err=True)
         is_running = not confirms or _confirm_restore(kubectl, name)
         if no_wait and is_running:
             show_result(kubectl.get(RESTORE, name), name)
@@ -184,7 +184,7 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **val
                 lambda resource: output.timed_progress(resource, time.time()),
             )
     if in_place and not options.accept_data_loss:
-        click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
+        echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
 
 
 def _restore_problems(in_place: str, to: str, options: _Options, given: StoreOptions) -> list[str]:
@@ -221,7 +221,7 @@ def _new_cluster_spec(
             "or pass --size, such as --size 20Gi, to use the defaults for everything else"
         )
     if not spec.get("backup", {}).get("storeRef"):
-        click.echo("The new cluster has no spec.backup.storeRef. Add it to take backups.", err=True)
+        echo("The new cluster has no spec.backup.storeRef. Add it to take backups.", err=True)
     return spec
 
 
@@ -259,6 +259,6 @@ def _confirm_restore(kubectl: Kubectl, name: str) -> bool:
     consent = status.consent
     if consent is None or output.has_ended(resource):
         return False
-    click.echo(output.consent_text(consent.message, status), err=True)
+    echo(output.consent_text(consent.message, status), err=True)
     kubectl.set_spec(RESTORE, name, {"confirm": consent.code})
     return True

@@ -22,7 +22,7 @@ from fauna_plugin.stores import StoreOptions, store_reference
 from fauna_plugin.waiting import follow_to_end, wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt, withdraw
 from faunadb.cli.options import typed
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 JOBS = {RestorePhase.VALIDATING: names.validation_job, RestorePhase.LOADING: names.load_job}
 LOG_EVENT = re.compile(r"^\S+ (?:INFO|WARNING) +([ -~]*[!-~])", re.MULTILINE)  # without its time
@@ -112,7 +112,7 @@ def restore_database(kubectl: Kubectl, /, *, cluster: str, no_wait: bool, **valu
     name = manifests.timestamped_name(f"{cluster[:17]}-{names.digest(source | target)[:6]}")
     kubectl.create(manifests.restore_database(name, source, target, dry_run=options.dry_run))
     with on_interrupt(partial(withdraw, kubectl, RESTORE, name, cluster, _obstacle)):
-        click.echo(f"FaunaRestore {name}", err=True)
+        echo(f"FaunaRestore {name}", err=True)
         resource = start_load(kubectl, name, may_replace=options.accept_data_loss)
         if no_wait and not output.has_ended(resource):
             show_result(resource, name)
@@ -152,7 +152,7 @@ def start_load(kubectl: Kubectl, name: str, *, may_replace: bool) -> Object:
     status = stored_status(resource, RestoreStatus)
     is_asking = status.phase == RestorePhase.AWAITING_CONSENT and "confirm" not in resource["spec"]
     if is_asking and status.consent is not None:
-        click.echo(output.consent_text(status.consent.message, status), err=True)
+        echo(output.consent_text(status.consent.message, status), err=True)
         if not may_replace:
             kubectl.text("delete", RESTORE, name)
             raise Refused("The database was not replaced. To replace it, add --accept-data-loss.")

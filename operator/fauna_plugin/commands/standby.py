@@ -20,7 +20,7 @@ from fauna_plugin.role_change import (
 )
 from fauna_plugin.withdrawal import on_interrupt
 from faunadb.cli.groups import Group, examples
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 
 @click.group(
@@ -107,14 +107,14 @@ def demote(kubectl: Kubectl, name: str, timeout_s: int, *, force: bool, no_wait:
         until = None if force else is_standby  # The token waits for the copies of the identity.
         result["request"] = request.run(timeout_s, no_wait=no_wait, until=until, force=force)
     if force and not no_wait:
-        click.echo(f"{name} is demoted", err=True)
+        echo(f"{name} is demoted", err=True)
     if force or no_wait:
         show_result(result)
         return
     advice = "Run this command again for its token, or run kubectl fauna standby undo-demotion."
     with on_interrupt(lambda: f"{name} is already demoted, and refuses writes. {advice}"):
         token = await_token(kubectl, name, timeout_s)
-    click.echo(f"{name} is demoted, and all of its writes are archived. Its token is:", err=True)
+    echo(f"{name} is demoted, and all of its writes are archived. Its token is:", err=True)
     show_result({**result, "token": token}, token)
 
 

@@ -12,7 +12,7 @@ from fauna_plugin import output, staleness
 from fauna_plugin.arguments import names_of
 from fauna_plugin.kubectl import BACKUP, CLUSTER, Kubectl, Refused
 from fauna_plugin.waiting import wait_with_progress
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 FAILED = 1
 SHORT_OF_SPACE = 3
@@ -40,7 +40,7 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
         return
     if wait:
         if stale := staleness.operator_warning(kubectl, kubectl.get(CLUSTER, name)):
-            click.echo(stale, err=True)  # The operator may be about to start.
+            echo(stale, err=True)  # The operator may be about to start.
         wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready_or_hibernated)
     cluster = kubectl.get(CLUSTER, name)
     try:
@@ -50,11 +50,11 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
         taken, warning = [], f"backups are not shown: {refused}"
     show_result(cluster, *output.cluster_lines(cluster, taken, time.time()))
     if warning:
-        click.echo(warning, err=True)
+        echo(warning, err=True)
     own = version("faunadb-kubernetes")
     if others := unsupported_versions(cluster_status(cluster), own, minors_ahead=1):
         advice = "use a plugin within one minor version of them"
-        click.echo(f"members run {', '.join(others)}, but this plugin is {own}; {advice}", err=True)
+        echo(f"members run {', '.join(others)}, but this plugin is {own}; {advice}", err=True)
     _fail_if_stale(staleness.operator_warning(kubectl, cluster))
     _fail_if_stale(staleness.quorum_warning(kubectl, cluster))
     if not output.is_available(cluster):
@@ -65,5 +65,5 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
 
 def _fail_if_stale(warning: str) -> None:
     if warning:
-        click.echo(warning, err=True)
+        echo(warning, err=True)
         sys.exit(FAILED)

@@ -27,7 +27,7 @@ from fauna_plugin.report import operator_pods
 from fauna_plugin.specs import backup_spec, cluster_spec
 from fauna_plugin.stores import StoreOptions, parse_image, store_options
 from faunadb.cli.options import Duration, min_idle_option
-from faunadb.cli.output import format_option, output_option, show_result
+from faunadb.cli.output import echo, format_option, output_option, show_result
 
 POLL_S = 0.5
 MEMBER_IMAGE_FLAG = "--member-image="
@@ -62,9 +62,9 @@ def list_backups(
     arguments = ["--log-format=json", f"--output={output}", "--", *filter(None, [name])]
     lines = _run_pod(kubectl, listing_pod(spec, arguments, timeout_s), timeout_s).splitlines()
     if output == "json":
-        click.echo("\n".join(line for line in lines if line.startswith('{"timelines"')))
+        echo("\n".join(line for line in lines if line.startswith('{"timelines"')))
     else:
-        click.echo("\n".join(line for line in lines if not line.startswith("{")))
+        echo("\n".join(line for line in lines if not line.startswith("{")))
 
 
 @click.command("delete")
@@ -202,12 +202,12 @@ def prune_backups(
         for each in kubectl.find(BACKUP)
         if stored_status(each, BackupStatus).uri.startswith(location)
     ]
-    click.echo(
+    echo(
         f"{location} holds {found.backups} usable backups of {found.cluster or '<unnamed>'} "
         f"among {found.objects} objects with {found.stored_bytes:,} bytes"
     )
     if resources:
-        click.echo(f"FaunaBackups of this data: {', '.join(resources)}")
+        echo(f"FaunaBackups of this data: {', '.join(resources)}")
     result = {**msgspec.to_builtins(found), "uri": location, "resources": resources}
     if not accept_data_loss:
         advice = "Nothing was changed. This was a dry run; add --accept-data-loss to delete it."
@@ -335,7 +335,7 @@ def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Manifest:
             raise Refused(f"no result after {timeout_s} s: pod {state}; --timeout sets the limit")
         if problem and str(problem) != reported:
             reported = str(problem)
-            click.echo(f"waiting for pod {problem}", err=True)
+            echo(f"waiting for pod {problem}", err=True)
         time.sleep(POLL_S)
 
 

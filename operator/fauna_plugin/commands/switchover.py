@@ -47,7 +47,7 @@ from fauna_plugin.specs import cluster_spec
 from fauna_plugin.waiting import wait_with_progress
 from fauna_plugin.withdrawal import on_interrupt
 from faunadb.cli.options import Duration
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 SETTLING_S_MAX = 30.0
 SUCCESSOR = f"{names.GROUP}/switchover-to"  # on a demotion: the UID of the standby that takes over
@@ -164,7 +164,7 @@ def switchover(
     target = _read_target(other, target_name)
     is_begun = source.was_demoted_for(target) or source.follows(target)
     if is_begun and target.role.role == names.PRIMARY:
-        click.echo(f"{target} is already the primary. Nothing is changed.", err=True)
+        echo(f"{target} is already the primary. Nothing is changed.", err=True)
     else:
         _require_pair(source, target)
         _Switchover(source, target, lag_s_max, timeout_s).run()
@@ -216,18 +216,18 @@ class _Switchover:
         target = self._target.refreshed()
         _require_pair(source, target)
         _require_healthy(target, self._lag_s_max)
-        click.echo(f"Stopping the writes to {source}", err=True)
+        echo(f"Stopping the writes to {source}", err=True)
         self._may_be_demoted = True
         self._demotion.confirm()
         self._demotion.await_result(until=is_standby)
         self._unfinished.remove(self._demotion)
         token = await_token(source.kubectl, source.name, self._timeout_s, self._demotion.code)
-        click.echo(f"All writes are archived. Promoting {target}", err=True)
+        echo(f"All writes are archived. Promoting {target}", err=True)
         self._promotion.confirm(token=token)
 
     def _resume(self) -> None:
         source = self._source
-        click.echo(f"{source} is already demoted. Promoting {self._target}", err=True)
+        echo(f"{source} is already demoted. Promoting {self._target}", err=True)
         code = last_change_code(source.cluster)
         token = await_token(source.kubectl, source.name, self._timeout_s, code)
         self._offer(self._promotion, token=token)

@@ -9,7 +9,7 @@ import click
 from fauna_plugin.arguments import cluster_argument, member_names
 from fauna_plugin.kubectl import CLUSTER, Kubectl, Refused
 from fauna_plugin.report import collect
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 
 @click.command()
@@ -63,5 +63,5 @@ def report(
     except OSError as error:
         raise Refused(f"cannot create {path}: {error.strerror}; choose another --file") from None
     if bundle.errors:
-        click.echo(f"{len(bundle.errors)} items could not be read; see errors.txt", err=True)
+        echo(f"{len(bundle.errors)} items could not be read; see errors.txt", err=True)
     show_result({"file": str(path), "errors": bundle.errors}, str(path))

@@ -15,7 +15,7 @@ from fauna_plugin.kubectl import CLUSTER, Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import follow, get_awake, member_id
 from fauna_plugin.specs import change_spec, cluster_spec
 from faunadb.cli.groups import Group
-from faunadb.cli.output import output_option, show_result
+from faunadb.cli.output import echo, output_option, show_result
 
 QUARANTINED = "fauna.dev/quarantined"
 
@@ -43,7 +43,7 @@ def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wai
         message = f"StorageClass {storage_class} does not exist; see kubectl get storageclass"
         raise Refused(message) from None
     except Refused as refused:  # the user may not be allowed to read StorageClasses
-        click.echo(f"cannot check that the StorageClass exists: {refused}", err=True)
+        echo(f"cannot check that the StorageClass exists: {refused}", err=True)
     change_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
 
     def is_requested(cluster: Object) -> bool:
@@ -172,13 +172,13 @@ def rebind_volumes(kubectl: Kubectl, name: str) -> None:
             unbound = {"claimRef": {"uid": None, "resourceVersion": None}}
             kubectl.set_spec("pv", _name(volume), unbound)
             kubectl.create(_pvc_for(volume))
-        click.echo(f"PVC {claim} uses PersistentVolume {_name(volume)}")
+        echo(f"PVC {claim} uses PersistentVolume {_name(volume)}")
     if pauses:
         change_spec(kubectl, name, {"paused": False})
     elif cluster is None:
-        click.echo(f"Now apply the manifest of FaunaCluster {name}.")
+        echo(f"Now apply the manifest of FaunaCluster {name}.")
     else:
-        click.echo(f"Now set spec.paused of FaunaCluster {name} to false.")
+        echo(f"Now set spec.paused of FaunaCluster {name} to false.")
     show_result({"volumes": {claim: _name(volume) for claim, volume in volumes.items()}})
 
 
