@@ -17,9 +17,10 @@ from support.k8s.fake_kubectl import ROOT, Object, Plugin, put_cluster, writes
     "page", sorted((ROOT / "docs/runbooks").glob("*.md")), ids=lambda p: p.stem
 )
 def test_runbook_commands_run(plugin: Plugin, page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The fake kubectl has no admin API. `test_member_client.py` tests the request to it."""
+    """The fake kubectl has no admin API, and rotates no CA. Other tests cover those."""
     clock = {"time_us": 1_800_000_000_000_000, "offset_us": 0}
     monkeypatch.setattr("fauna_plugin.commands.cluster.confirm_clocks", lambda *_: clock)
+    monkeypatch.setattr("fauna_plugin.commands.cluster.rotation_progress", lambda *_: ("", True))
     put_cluster(plugin)
     consent = {"code": "c-1", "loss": {}, "message": "", "expiresAt": "2026-01-01T00:00:00Z"}
     plugin.put(outcome={"phase": "Completed", "consent": consent})
