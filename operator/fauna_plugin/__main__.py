@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from fauna_operator.errors import OperatorError
 from fauna_plugin.arguments import names_of
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.forwarded import bulk, export, import_, query, schema, workload
@@ -105,7 +106,7 @@ def main() -> None:
     """Run a command, printing expected errors as a message instead of a traceback."""
     try:
         commands(prog_name="kubectl fauna")
-    except Refused as refused:
+    except (Refused, OperatorError) as refused:
         sys.exit(escape(str(refused)))
 
 

@@ -9,6 +9,7 @@ from typing import Annotated
 import msgspec
 from msgspec.structs import asdict, replace
 
+from fauna_operator.errors import Refused
 from fauna_operator.model.api.cluster.members import Image, PodTemplate, Resources, Scheduling
 from fauna_operator.model.api.cluster.spec import Spec
 from fauna_operator.model.api.cluster.status import ClusterStatus, internal
@@ -53,11 +54,12 @@ class ImageRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
 
     @classmethod
     def from_status(cls, status: ClusterStatus) -> ImageRecord:
-        """Parse the record. It is empty if the status has none, or a malformed one."""
+        """Parse the record. It is empty if the status has none. Raises `Refused` if malformed."""
         try:
             return msgspec.convert(internal(status).get("images", {}), cls)
-        except msgspec.ValidationError:
-            return cls()
+        except msgspec.ValidationError as error:
+            why = f"status.internal.images of the FaunaCluster is malformed: {error}"
+            raise Refused(f"{why}; retry when the operator has rebuilt it") from error
 
     def is_too_old(self, image: Image) -> bool:
         """Return whether an image is known not to support the cluster's feature level."""

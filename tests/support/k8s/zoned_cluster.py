@@ -26,6 +26,7 @@ from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.nodes import HOSTNAME_LABEL
 from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import OperatorPolicy
+from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.node_cache import NodeCache
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.copies import deep_copy
@@ -177,7 +178,9 @@ class ZonedEnvironment(ClusterEnvironment):
             self.objects[PVC, f"data-{NAME}-{member_id}"],
         )
 
-    def operator(self, policy: OperatorPolicy = POLICY) -> ClusterReconciler:
+    def operator(
+        self, policy: OperatorPolicy = POLICY, metrics: Metrics | None = None
+    ) -> ClusterReconciler:
         """Return a new operator process."""
 
         def clock() -> float:
@@ -187,6 +190,7 @@ class ZonedEnvironment(ClusterEnvironment):
             self,
             self,
             (NAMESPACE, NAME),
+            metrics,
             clock=clock,
             wall_clock=lambda: self.started_at + self.seconds,
             nodes=NodeCache(self, clock),

@@ -52,6 +52,7 @@ from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.plan.independence import has_independent_actions
 from fauna_operator.controllers.cluster.plan.zones import TERMINATION_S_MAX
+from fauna_operator.controllers.cluster.status.effects import needs_intervention
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import status, unobserved_status
 from fauna_operator.errors import (
@@ -236,7 +237,7 @@ class ClusterReconciler(Reconciler):
             await self._nodes.refresh()  # This can outlast the leader's status, so observe again.
             return await self._reconcile_from_api(count, has_listed_nodes=True)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
-        self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
+        self._metrics.record_plan(self._key, decision.rule, _obstacles(decision, blocked))
         writer = self._writer_for(resource)
         await self._update_status(writer, desired, observed, decision, now)
         original = resource
@@ -486,6 +487,13 @@ class ClusterReconciler(Reconciler):
         if observed.leader is not None and observed.leader.standby is not None:
             return min(delay_s, STANDBY_S if decision.blocked else LEADER_POLL_S)
         return delay_s
+
+
+def _obstacles(decision: Plan, blocked: list[Blocked]) -> list[str]:
+    """Return the reasons for the alert. That of a pending update leaves the cluster Ready."""
+    pending = decision.staging.reason
+    stuck = [pending] if pending and needs_intervention(pending) else []
+    return [*(blocker.reason for blocker in blocked), *stuck]
 
 
 def _cache_ttl_s(observed: Observed, blocked: list[Blocked], requeue_after_s: float) -> float:

@@ -32,11 +32,11 @@ async def read_archived_index(
     """Return the last archived index of the current incarnation, or 0 if it is unknown."""
     if read_report is None or not awaits_archiver(desired, resource):
         return 0
-    source = parse_cluster(resource, image, await read_referents(kube, resource))
-    if source is None:
-        return 0
-    proven = with_proven_images(desired, cluster_status(resource))
+    referents = await read_referents(kube, resource)
     try:
+        if (source := parse_cluster(resource, image, referents)) is None:
+            return 0
+        proven = with_proven_images(desired, cluster_status(resource))
         report = await find_report(kube, read_report, proven, source)
     except Refused, Unreachable:  # the condition Recoverable has the cause
         return 0

@@ -25,6 +25,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from fauna_operator.controllers.cluster.plan.independence import CAUSE_BYTES_MAX
+from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked, Create, Delete, Desired, Observed, Pod, Spec, names
 from fauna_operator.model.actions import action_key, template_of
 from fauna_operator.model.api.cluster.members import Image
@@ -146,7 +147,10 @@ class Images:
 
     @cached_property
     def _stored(self) -> ImageRecord:
-        return ImageRecord.from_status(self.observed.status)
+        try:
+            return ImageRecord.from_status(self.observed.status)
+        except Refused:  # Like a lost record, it is rebuilt from the members and their template.
+            return ImageRecord()
 
     @cached_property
     def _knowledge(self) -> ImageRecord:

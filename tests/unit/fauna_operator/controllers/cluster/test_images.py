@@ -1,13 +1,18 @@
 """Scenario tests of the rule for which image runs where."""
 
 import math
+import re
 from typing import Any
 
 import msgspec
 import pytest
 
 from fauna_operator.controllers.cluster import act
+from fauna_operator.errors import Refused
+from fauna_operator.model.api.cluster.status import cluster_status
+from fauna_operator.model.images import ImageRecord
 from fauna_operator.render.restrictions import Restrictions
+from fauna_operator.runtime.metrics import Metrics
 from support.k8s.fake_cluster import CHECK, NAME
 from support.k8s.workload_cluster import WORKLOAD_POD, WorkloadEnvironment, running
 
@@ -204,6 +209,18 @@ def test_wrong_image_replaces_nothing_without_the_operators_records(lost: str) -
     assert ([], ["level2"], archiver) == (env.restarts, env.images(), env.archiver())
 
 
+def test_malformed_record_is_refused_until_the_cluster_controller_has_rebuilt_it() -> None:
+    env = cluster()
+    record = env.status["internal"]["images"]
+    env.status["internal"]["images"] = {"proven": "level2"}
+
+    with pytest.raises(Refused, match=r"status\.internal\.images .* is malformed"):
+        ImageRecord.from_status(cluster_status({"status": env.status}))
+    env.step()
+
+    assert record == env.status["internal"]["images"]
+
+
 @pytest.mark.parametrize(
     ("image", "refusal", "reason", "archived_with"),
     [
@@ -219,6 +236,7 @@ def test_cluster_stays_ready_while_the_image_of_a_new_operator_is_checked(
     env = running(replicas=1)
     env.check_refusal = refusal
     with_operator(env, member_image=f"faunadb:{image}")
+    env.process = env.operator(env.policy, metrics := Metrics())
 
     for _ in range(5):
         env.step()
@@ -226,6 +244,8 @@ def test_cluster_stays_ready_while_the_image_of_a_new_operator_is_checked(
 
     assert (reason, ["latest"]) == (env.status["pendingUpdate"]["reason"], env.images())
     assert archived_with == env.archiver()[1]
+    alerting = re.findall(r'fauna_operator_blocked{.*reason="(\w+)"', metrics.text().decode())
+    assert ([] if reason == "UpgradeNotRequested" else [reason]) == alerting
 
 
 @pytest.mark.slow
