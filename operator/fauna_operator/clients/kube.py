@@ -143,9 +143,14 @@ class Kubernetes(KubernetesReader, Protocol):
         ...
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
-        """Delete an object if it matches `preconditions`. `force` skips the grace period.
+        """Delete an object if it matches `preconditions`. `grace_s` replaces its grace period.
 
         Raises `Stale` if the object has changed or is already gone.
         """
@@ -246,7 +251,12 @@ class Kube:
         return await self._write("put", f"{path}/status", resource, [])
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         """Delete an object if it matches `preconditions`. See `Kubernetes.delete`."""
         body: Manifest = {
@@ -255,8 +265,8 @@ class Kube:
             "preconditions": preconditions,
             "propagationPolicy": "Background",  # by default, a Job's pods would keep running
         }
-        if force:
-            body["gracePeriodSeconds"] = 0
+        if grace_s is not None:
+            body["gracePeriodSeconds"] = grace_s
         await self._send("delete", _path(kind, namespace, name), body=body)
 
     async def _write(

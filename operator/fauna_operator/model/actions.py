@@ -152,7 +152,7 @@ class Delete(msgspec.Struct, frozen=True, tag=True):
     uid: str
     resource_version: str
     why: str
-    force: bool = False  # skip graceful termination, because the pod's node no longer exists
+    grace_s: int | None = None  # in place of the pod's own; 0 does not wait for its node
     successor: Manifest | None = None  # the pod that replaces this one; it must pass a dry run
 
     def __str__(self) -> str:

@@ -89,11 +89,16 @@ class NamespaceGuard:
         return await self._kube.replace_status(self._inside("update", resource))
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         """See `Kubernetes.delete`."""
         self._require("delete", kind, namespace)
-        await self._kube.delete(kind, namespace, name, preconditions, force=force)
+        await self._kube.delete(kind, namespace, name, preconditions, grace_s)
 
     def _inside(self, verb: str, manifest: Manifest) -> Manifest:
         self._require(verb, manifest["kind"], manifest["metadata"].get("namespace", ""))

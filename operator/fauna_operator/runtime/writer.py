@@ -135,12 +135,12 @@ class ResourceWriter:
         with _naming("update", patch["kind"], patch["metadata"]["name"]):
             return await self._kube.patch(patch, apply=False)
 
-    async def delete(self, kind: str, target: ObservedVersion, *, force: bool = False) -> None:
-        """Delete an object. Raises `Stale` if it has changed. `force` skips the grace period."""
+    async def delete(self, kind: str, target: ObservedVersion, grace_s: int | None = None) -> None:
+        """Delete an object. Raises `Stale` if it has changed. See `Delete` for `grace_s`."""
         preconditions = {"uid": target.uid, "resourceVersion": target.resource_version}
         namespace = self.resource["metadata"]["namespace"]
         with _naming("delete", kind, target.name):
-            await self._kube.delete(kind, namespace, target.name, preconditions, force=force)
+            await self._kube.delete(kind, namespace, target.name, preconditions, grace_s)
 
     async def update_status_of(self, kind: str, target: ObservedVersion, fields: Object) -> None:
         """Set fields in the status of another resource. Raises `Stale` if that has changed."""
@@ -159,7 +159,7 @@ class ResourceWriter:
             case Create():
                 await self.create(action.manifest)
             case Delete():
-                await self.delete(action.kind, action, force=action.force)
+                await self.delete(action.kind, action, action.grace_s)
             case Expire():
                 await self.update_status_of("FaunaBackup", action, {"expired": True})
 

@@ -136,7 +136,12 @@ class ClusterEnvironment(FaultyApiServer):
         return stored
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         kind = CHECK if (CHECK, name) in self.objects else kind
         self._begin_write(f"delete {kind} {name}")

@@ -125,8 +125,8 @@ class Namespaces:
     async def replace_status(self, resource: Manifest) -> Manifest:
         return await self._store_of(resource).replace_status(resource)
 
-    async def delete(self, kind: str, namespace: str, *arguments: Any, force: bool) -> None:
-        await self._store("write", kind, namespace).delete(kind, namespace, *arguments, force=force)
+    async def delete(self, kind: str, namespace: str, *arguments: Any) -> None:
+        await self._store("write", kind, namespace).delete(kind, namespace, *arguments)
 
     def _store_of(self, manifest: Manifest) -> Kubernetes:
         return self._store("write", manifest["kind"], manifest["metadata"]["namespace"])

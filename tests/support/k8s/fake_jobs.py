@@ -99,7 +99,12 @@ class BackupEnvironment(FaultyApiServer):
         return deep_copy(live)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))

@@ -153,7 +153,12 @@ class RestoreEnvironment(ClusterEnvironment):
         return await super().create(stored)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         kind = CHECK if (CHECK, name) in self.objects else kind
         self._begin_write(f"delete {kind} {name}")
@@ -163,7 +168,7 @@ class RestoreEnvironment(ClusterEnvironment):
         self._check_preconditions(live, preconditions)
         self._check_invariant(kind != PVC, f"volume {name} deleted")
         member_id = int(live["metadata"]["labels"].get(names.MEMBER_ID, "0"))
-        if kind == POD and member_id in self.kubelet_down and not force:
+        if kind == POD and member_id in self.kubelet_down and grace_s != 0:
             live["metadata"]["deletionTimestamp"] = "now"
             self._bump_version(live)
         else:

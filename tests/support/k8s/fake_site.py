@@ -194,10 +194,15 @@ class Site(StandbyEnvironment):
         return stored
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         if kind != BACKUP:
-            await super().delete(kind, namespace, name, preconditions, force=force)
+            await super().delete(kind, namespace, name, preconditions, grace_s)
             return
         self._begin_write(f"delete {kind} {name}")
         if (kind, name) not in self.objects:

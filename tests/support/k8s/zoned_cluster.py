@@ -235,13 +235,18 @@ class ZonedEnvironment(ClusterEnvironment):
         return deep_copy(stored)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         before = self.alive()
         stranded = [p for p in self.stranded_pods() if p is self.objects.get((kind, name))]
-        await super().delete(kind, namespace, name, preconditions, force=force)
+        await super().delete(kind, namespace, name, preconditions, grace_s)
         self.restarts += before - self.alive()
-        for pod in () if force else stranded:
+        for pod in () if grace_s == 0 else stranded:
             self.objects[kind, name] = self._terminate(pod)
 
     def _terminate(self, pod: Manifest) -> Manifest:

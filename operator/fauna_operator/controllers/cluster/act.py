@@ -117,7 +117,7 @@ class Actor:
             case Annotate() | ResizePvc() | ModifyPvc():
                 await self._patch(action)
             case Delete():
-                await self.writer.delete(action.kind, action, force=action.force)
+                await self.writer.delete(action.kind, action, action.grace_s)
             case (
                 CreateCa()
                 | RotateCa()

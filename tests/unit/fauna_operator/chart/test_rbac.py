@@ -54,9 +54,7 @@ class RecordingEnvironment(ClusterEnvironment):
         self.permissions.add(permission(resource["kind"], "update", "/status"))
         return await super().replace_status(resource)
 
-    async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Mapping[str, Any], **more: Any
-    ) -> None:
+    async def delete(self, kind: str, namespace: str, name: str, *more: Any) -> None:
         self.permissions.add(permission(kind, "delete"))
         await super().delete(kind, namespace, name, dict(preconditions), **more)
 

@@ -147,7 +147,9 @@ def _adopt_pods(view: View) -> Outcome:
         if not pod.deleting or view.observed.node_is_gone(pod):
             why = "its FaunaCluster was deleted"
             actions.append(
-                Delete("Pod", pod.name, pod.uid, pod.resource_version, why, force=pod.deleting)
+                Delete(
+                    "Pod", pod.name, pod.uid, pod.resource_version, why, 0 if pod.deleting else None
+                )
             )
     owner = names.owner(view.desired, controller=True)
     on_copies = {pvc.member_id for pvc in inventory.pvcs if pvc.copied}

@@ -28,7 +28,7 @@ def hibernate(view: View) -> Outcome:
             "destroy their data; the cluster hibernates once these members are replaced",
         )
     deletions = tuple(
-        Delete("Pod", pod.name, pod.uid, pod.resource_version, WHY, force=pod.deleting)
+        Delete("Pod", pod.name, pod.uid, pod.resource_version, WHY, 0 if pod.deleting else None)
         for pod in inventory.pods
         if not pod.deleting or view.observed.node_is_gone(pod)
     )

@@ -308,7 +308,7 @@ class Images:
 def stop_checks(pods: Iterable[ImageCheck]) -> list[Delete]:
     """Return the deletions of the pods of checks. They hold no data, so none waits for a node."""
     why, pods = "its check is over", (pod for pod in pods if not pod.is_finalizing)
-    return [Delete("Pod", p.name, p.uid, p.resource_version, why, force=True) for p in pods]
+    return [Delete("Pod", p.name, p.uid, p.resource_version, why, grace_s=0) for p in pods]
 
 
 def _blocked(subject: str, why: str) -> Verdict:

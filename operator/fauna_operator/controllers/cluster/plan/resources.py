@@ -318,7 +318,7 @@ def delete_broken_pods(view: View) -> Outcome:
             continue
         if pod.deleting:
             if view.observed.node_is_gone(pod):
-                actions.append(_delete_pod(pod, "its node is gone", force=True))
+                actions.append(_delete_pod(pod, "its node is gone", grace_s=0))
         elif pod.phase in ("Failed", "Succeeded"):
             actions.append(_delete_pod(pod, pod.phase))
         elif view.holds_deleted_pvc(pod) or _is_current(view, pod):
@@ -580,8 +580,8 @@ def _annotate(
     )
 
 
-def _delete_pod(pod: Pod, why: str, *, force: bool = False) -> Delete:
-    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why, force=force)
+def _delete_pod(pod: Pod, why: str, grace_s: int | None = None) -> Delete:
+    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why, grace_s)
 
 
 def _delete_pvc(pvc: Pvc, why: str) -> Delete:

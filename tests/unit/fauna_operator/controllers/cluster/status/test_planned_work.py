@@ -47,11 +47,16 @@ class Environment(RestoreEnvironment):
     deletion_errors: dict[str, OperatorError] = field(default_factory=dict)  # by the object's name
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         if name in self.deletion_errors:
             raise self.deletion_errors[name]
-        await super().delete(kind, namespace, name, preconditions, force=force)
+        await super().delete(kind, namespace, name, preconditions, grace_s)
 
     async def create(self, manifest: Manifest) -> Manifest:
         if manifest["kind"] == "Event" and manifest["type"] == "Warning":
