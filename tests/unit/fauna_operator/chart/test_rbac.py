@@ -4,7 +4,6 @@ tests/e2e/test_rbac.py checks the converse, that no permission is unused, with a
 """
 
 import asyncio
-from collections.abc import Mapping
 from typing import Any
 
 import pytest
@@ -56,7 +55,7 @@ class RecordingEnvironment(ClusterEnvironment):
 
     async def delete(self, kind: str, namespace: str, name: str, *more: Any) -> None:
         self.permissions.add(permission(kind, "delete"))
-        await super().delete(kind, namespace, name, dict(preconditions), **more)
+        await super().delete(kind, namespace, name, *more)
 
 
 @pytest.fixture(scope="module")
