@@ -325,7 +325,7 @@ def call(client: Any, method: str, kind: str, namespace: str, name: str) -> Any:
     manifest = {"kind": kind, "metadata": {"namespace": namespace, "name": name}}
     values = {"kind": kind, "namespace": namespace, "name": name, "uid": name, "apply": False}
     values |= {"manifest": manifest, "resource": manifest, "labels": {"a": name}}
-    values |= {"preconditions": {}, "force": False, "status": False}
+    values |= {"preconditions": {}, "grace_s": None, "status": False}
     _, *parameters = inspect.signature(getattr(Kubernetes, method)).parameters
     coroutine = getattr(client, method)(**{each: values[each] for each in parameters})
     with suppress(StopIteration):
