@@ -29,7 +29,7 @@ from faunadb.raft.events import SendSnapshot
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.storage.compactor import Pause, Step
 from faunadb.server.storage.log_retention import LogRetention
-from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
+from faunadb.server.storage.policy import SENDS_MAX, SENDS_QUEUED_MAX, StoragePolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
@@ -100,7 +100,7 @@ class SimSnapshots:
         self._thread = _SnapshotThread(later)
         self._is_compacting = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
-        self._is_sending = False
+        self._senders = 0
         directory.incoming.checkpoint_bytes = INCOMING_CHECKPOINT_BYTES
 
     def retain_log(self, raft: StorageView, now_s: Callable[[], float]) -> None:
@@ -120,8 +120,8 @@ class SimSnapshots:
             done(False)  # noqa: FBT003 - the callback takes a positional flag
             return
         self._sends.append((request, done))
-        if not self._is_sending:
-            self._is_sending = True
+        if self._senders < SENDS_MAX:
+            self._senders += 1
             self._later(US_PER_MS, "snapshot send", self._send_next)
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
@@ -227,6 +227,9 @@ class SimSnapshots:
     # ------------------------------------------------------------ sending
 
     def _send_next(self) -> None:
+        if not self._sends:
+            self._senders -= 1
+            return
         request, done = self._sends.popleft()
         target = self._target(request.to)
         if target is None:
@@ -284,9 +287,7 @@ class SimSnapshots:
             ok and self._core.leader != self._own
         )
         self._act(lambda: done(ok))
-        self._is_sending = bool(self._sends)
-        if self._sends:
-            self._later(US_PER_MS, "snapshot send", self._send_next)
+        self._later(US_PER_MS, "snapshot send", self._send_next)
 
 
 class _Job(NamedTuple):

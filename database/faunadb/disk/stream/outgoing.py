@@ -197,7 +197,7 @@ class OutgoingTransfers:
     ) -> Transfer:
         """Continue after the receiver's last block if the log allows it, and otherwise start again.
 
-        The caller must close the result, and open one at a time for peers. Raises `StreamAborted`
+        The caller must close the result, and limit those for peers. Raises `StreamAborted`
         if too many backups are running.
         """
         if purpose is Purpose.BACKUP:

@@ -2,7 +2,7 @@
 
 `StoragePolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
 steps (copying, receiving, verifying) on one dedicated thread, so they never overlap and never block
-the event loop. Snapshots are sent to one member at a time.
+the event loop. Snapshots are sent to at most two members at a time.
 
 Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
 The member has already closed its read views, and every other reader runs on the snapshot thread
@@ -32,7 +32,7 @@ from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
 from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
-from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
+from faunadb.server.storage.policy import SENDS_MAX, SENDS_QUEUED_MAX, StoragePolicy
 from faunadb.server.storage.scrubber import Scrubber
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
@@ -199,7 +199,7 @@ class StorageManager:
             async with asyncio.TaskGroup() as group:
                 for work in (
                     self._compact_loop(loop),
-                    self._send_loop(),
+                    *(self._send_loop() for _ in range(SENDS_MAX)),
                     self._replace_loop(loop),
                     self._expire_loop(),
                     self._check_log_loop(),

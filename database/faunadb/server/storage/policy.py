@@ -54,6 +54,7 @@ SAMPLE_INTERVAL_BYTES = 1024 * 1024
 COMPACTION_RETRY_TICKS = 600  # the pause before a failed automatic compaction is tried again
 HELD_SEGMENTS_MIN = 2  # the log that transfers may keep, even if the retention or the space is less
 SLOWED_REPORTED_S = 10.0
+SENDS_MAX = 2  # at a time, so that the only voter of a new cluster fills the other two together
 SENDS_QUEUED_MAX = 64  # the driver fails further send requests immediately
 
 

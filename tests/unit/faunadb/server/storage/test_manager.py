@@ -79,11 +79,14 @@ class Harness:
         self.log = FakeLog()
         self.swapped: list[KeyValue] = []
         self.transfers: list[SendSnapshot] = []
+        self.may_finish = asyncio.Event()  # for the transfers
+        self.may_finish.set()
         self.events = 0
         self.fatal: list[BaseException] = []
 
         async def transfer(request: SendSnapshot) -> bool:
             self.transfers.append(request)
+            await self.may_finish.wait()
             return bool(transfer_succeeds)
 
         chosen: Transfer | None = transfer
@@ -313,6 +316,21 @@ def test_requested_snapshot_is_sent_and_its_result_reported(
             assert [expected] * 2 == results
             if transfer_succeeds is not None:
                 assert [request] * 2 == harness.transfers
+
+    asyncio.run(run())
+
+
+def test_two_members_get_a_snapshot_at_the_same_time_and_a_third_waits() -> None:
+    async def run() -> None:
+        async with running(Harness(transfer_succeeds=True)) as harness:
+            harness.may_finish.clear()
+            results: list[bool] = []
+            for member in (2, 3, 4):
+                harness.manager.send(SendSnapshot(MemberId(member), Index(1)), results.append)
+            await until(lambda: harness.transfers)
+            assert [2, 3] == [each.to for each in harness.transfers]
+            harness.may_finish.set()
+            await until(lambda: 3 == len(results))
 
     asyncio.run(run())
 
