@@ -582,7 +582,8 @@ spec:
                     description: >-
                       How long a terminating member keeps serving while it is removed from the
                       Services and its clients reconnect: `0s` to `10m`. Increase it for a load
-                      balancer that is slow to remove endpoints.
+                      balancer that is slow to remove endpoints. A restore or a quorum recovery
+                      stops the members within 3 s.
                     type: string
                     maxLength: 20
                     pattern: ^([0-9]{1,6}(h|m|s|ms))+$

@@ -16,6 +16,7 @@ from fauna_operator.model.api.cluster.members import DEFAULT_IMAGE
 from fauna_operator.model.api.cluster.role import ClusterRole, RoleFencing
 from fauna_operator.model.api.cluster.spec import Spec
 from fauna_operator.model.api.cluster.status import ClusterStatus, internal
+from fauna_operator.model.api.units import epoch
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
@@ -411,6 +412,18 @@ class Watermark(msgspec.Struct, frozen=True, rename="camel"):
     def position(self) -> tuple[int, int]:
         """Return the key by which watermarks are compared."""
         return self.index, self.ts_ceiling
+
+
+def stored_watermarks(status: ClusterStatus) -> dict[int, Watermark]:
+    """Return the watermarks in the status of a FaunaCluster, by member ID."""
+    return {
+        int(entry["memberID"]): Watermark(
+            int(entry["index"]),
+            int(entry["timestampCeilingMicros"]),
+            epoch(at) if (at := entry["observedAt"]) else 0.0,
+        )
+        for entry in internal(status).get("memberWatermarks") or ()
+    }
 
 
 class TemplateHistory(msgspec.Struct, frozen=True):

@@ -21,7 +21,7 @@ from fauna_operator.model.api.units import format_duration, seconds
 SIGNIFICANT_S = 0.5  # a measurement with this reference cost has half of its weight
 # No verification measures the start of a pod, so these two allowances suit a slow machine.
 VALIDATION_START_S = 5.0  # the allowance for the pod that validates the backup
-RESTORE_START_S = 25.0  # that for stopping the members after their delay, and for the other pods
+RESTORE_START_S = 30.0  # that for stopping the members, and for the other pods
 BASE_BACKUP_HOLD_S_MAX = 60.0  # the longest that a restored cluster's writes wait for its backup
 # The steps that no verification carries out, as multiples of restoring the same data.
 INSPECTION_SHARE = 0.2  # the validation looks for expired documents in the backup
@@ -84,8 +84,7 @@ def estimate(backup: Work, log: Work, measured: Measurements, spec: Spec) -> Est
     validation_s = read_s + backup_s * INSPECTION_SHARE + fetch_s + pass_s
     job_s = download_s + backup_s + pass_s + replay_s + growth_s * HASH_SHARE
     members_s = _members_s(backup_s + growth_s, spec)
-    pods_s = seconds(spec.server.shutdown_delay) + RESTORE_START_S
-    return Estimate(VALIDATION_START_S + validation_s, pods_s + job_s + members_s)
+    return Estimate(VALIDATION_START_S + validation_s, RESTORE_START_S + job_s + members_s)
 
 
 def _members_s(state_s: float, spec: Spec) -> float:

@@ -74,9 +74,9 @@ def test_estimate_is_a_close_upper_bound_of_the_recorded_restores() -> None:
     assert 1.2 <= min(outages) <= 1.4
 
 
-def test_estimate_includes_the_shutdown_delay_of_the_members() -> None:
+def test_estimate_ignores_the_shutdown_delay_because_a_restore_cuts_it_short() -> None:
     def restore_s(delay: str) -> float:
         fields = {"storage": {"size": "1Gi"}, "server": {"shutdownDelay": delay}}
         return estimate(BACKUP, LOG, Measurements(), msgspec.convert(fields, Spec)).restore_s
 
-    assert pytest.approx(55) == restore_s("1m") - restore_s("5s")
+    assert restore_s("5s") == restore_s("1m")

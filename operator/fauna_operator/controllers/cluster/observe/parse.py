@@ -21,7 +21,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.api.cluster.role import ClusterRole
-from fauna_operator.model.api.cluster.status import ClusterStatus, internal
+from fauna_operator.model.api.cluster.status import ClusterStatus
 from fauna_operator.model.api.common import decode_status
 from fauna_operator.model.api.units import epoch
 from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateUser
@@ -36,6 +36,7 @@ from fauna_operator.model.objects import (
     secret_data,
     waiting_state,
 )
+from fauna_operator.model.observed import stored_watermarks
 from fauna_operator.model.placement import Constraints, Host, NodeAffinity, Toleration
 from fauna_operator.model.problems import DETAIL_CHARS_MAX
 from fauna_operator.model.results.failure import Failure
@@ -230,14 +231,7 @@ def watermarks(
     status: ClusterStatus, responses: Mapping[int, MemberResponse], now: float
 ) -> dict[int, Watermark]:
     """Return the watermarks stored in `status`, raised to what the members report now."""
-    result = {
-        int(entry["memberID"]): Watermark(
-            int(entry["index"]),
-            int(entry["timestampCeilingMicros"]),
-            epoch(at) if (at := entry["observedAt"]) else 0.0,
-        )
-        for entry in internal(status).get("memberWatermarks") or ()
-    }
+    result = stored_watermarks(status)
     for responder, response in responses.items():
         stored = result.get(responder)
         # A member without a state reports no ceiling.

@@ -3,7 +3,8 @@
 `plan` evaluates `RULES` in order. A rule whose goal is already met returns nothing. The first rule
 that returns actions ends planning, and the next reconcile starts again from a new observation. A
 rule can also report what blocks it. The blocker becomes a condition, and a final blocker ends
-planning. `independence.py` decides which rules run after one whose action was refused.
+planning. While a restore pauses the writes, its reports and labels give way to the actions of later
+rules. `independence.py` decides which rules run after one whose action was refused.
 
 Invariants:
 - Rules keep no state, so the same input always produces the same plan.
@@ -226,14 +227,20 @@ def plan(
     blockers: list[Blocked] = []
     is_new = observed.status_identity is None or not observed.status_identity.bootstrapped
     step = Plan()
+    postponed: Plan | None = None
     held = HeldWork(observed.refusals, is_new_cluster=is_new)
     for rule in rules or RULES:
         outcome = rule.evaluate(view)
         actions, refused = held.admit(rule.name, outcome.actions)
         blockers += (*refused, *outcome.blocked)
-        if actions or any(blocker.final for blocker in blockers):
+        is_final = any(blocker.final for blocker in blockers)
+        if actions and outcome.can_wait and not is_final:
+            postponed = postponed or rule.to_plan(actions, outcome.blocked)
+        elif actions or is_final:
             step = rule.to_plan(actions, outcome.blocked, uses_node_list=outcome.uses_node_list)
             break
+    if postponed is not None and not step.actions:
+        step = postponed
     blocked = tuple(map(held.explain, blockers))
     retries = tuple(held.retries)
     return msgspec.structs.replace(

@@ -11,12 +11,16 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
 from fauna_operator.model.enums import AnyReason, Reason, RestorePhase
 from fauna_operator.model.names import QUARANTINED
+from fauna_operator.model.observed import Watermark
 from fauna_operator.model.restores import RestoreChanges, RestoreRequest, updated_restore_status
 
-# A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
-# docs/internals/safety.md).
+# The allowance for steps of cluster time, and for a ceiling that was already old when it was
+# observed (safety rules 9 and 11 in docs/internals/safety.md).
 TIMESTAMP_MARGIN_S = 60.0
 MICROS_PER_S = 1_000_000
+# The members of a restore have no peer left to hand their clients to, so they need not wait out
+# their shutdown delay. One that is killed loses nothing (safety rule 16).
+GRACE_S = 3
 
 
 def fence(view: View, request: RestoreRequest, *, except_member: int = 0) -> Outcome:
@@ -39,7 +43,9 @@ def fence(view: View, request: RestoreRequest, *, except_member: int = 0) -> Out
     unfenced = [pod for pod in others if not view.observed.node_is_gone(pod)]
     unreachable = [pod for pod in unfenced if not view.observed.node_is_ready(pod)]
     if alive and not unreachable:
-        return Outcome(tuple(stop_pod(pod, f"FaunaRestore {request.name}") for pod in alive))
+        return Outcome(
+            tuple(stop_pod(pod, f"FaunaRestore {request.name}", GRACE_S) for pod in alive)
+        )
     if unfenced and not unreachable and view.observed.inventory.knows_nodes:
         stopping = ", ".join(pod.name for pod in unfenced)
         return wait_for(view, request, f"waiting for {stopping} to terminate")
@@ -59,9 +65,9 @@ def is_running(pod: Pod) -> bool:
     return not pod.deleting
 
 
-def stop_pod(pod: Pod, why: str) -> Action:
+def stop_pod(pod: Pod, why: str, grace_s: int | None = None) -> Action:
     """Return the action that deletes a pod."""
-    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why)
+    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why, grace_s)
 
 
 def quarantine(pvc: Pvc, why: str) -> Action:
@@ -71,12 +77,12 @@ def quarantine(pvc: Pvc, why: str) -> Action:
     return Annotate(kind, pvc.name, pvc.uid, pvc.resource_version, labels=labels, why=why)
 
 
-def min_timestamp(view: View) -> int:
+def min_timestamp(view: View, *others: Watermark) -> int:
     """Return an upper bound in microseconds for the timestamps of the current incarnation.
 
-    Returns 0 if no member's timestamp ceiling is known.
+    It covers the observed watermarks and `others`. It is 0 if none has a timestamp ceiling.
     """
-    watermarks = view.observed.watermarks.values()
+    watermarks = (*view.observed.watermarks.values(), *others)
     ahead_s = (max(0.0, view.now - watermark.at) + TIMESTAMP_MARGIN_S for watermark in watermarks)
     ceilings = (watermark.ts_ceiling for watermark in watermarks)
     return max(

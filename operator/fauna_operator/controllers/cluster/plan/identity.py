@@ -10,23 +10,17 @@ with the same ID.
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.identity_copies import outdated_copies, persist
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import check_backups
 from fauna_operator.controllers.cluster.plan.role.rebuild import initial_role
 from fauna_operator.controllers.cluster.plan.view import Outcome, View
 from fauna_operator.model import (
-    Action,
-    Annotate,
-    Apply,
     ClusterIdentity,
-    Create,
     MemberResponse,
     PersistIdentity,
-    Pvc,
-    names,
 )
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.identity import IdentityMismatch, merge
-from fauna_operator.render import identity_config_map, pvc_annotations
 
 
 def ensure_identity(view: View) -> Outcome:
@@ -36,18 +30,16 @@ def ensure_identity(view: View) -> Outcome:
         return Outcome.stop(Reason.IDENTITY_MISMATCH, identity.message)
     if identity is None:
         return _generate(view)
-    copies = _copy(view, identity, with_member_ids=not identity.bootstrapped)
     if view.observed.status_identity == identity:
-        return Outcome(copies)
-    # One refused action holds all of a rule's actions, and the status must not wait for a copy.
-    return Outcome((PersistIdentity(identity), *(() if view.observed.refusals else copies)))
+        return Outcome(outdated_copies(view, identity, with_member_ids=not identity.bootstrapped))
+    return Outcome(persist(view, identity, with_member_ids=not identity.bootstrapped))
 
 
 def copy_member_ids(view: View) -> Outcome:
     """Update the copies that lack only the next member ID, which no existing member needs."""
     identity = view.observed.status_identity
     assert identity is not None, "ensure_identity runs first"
-    return Outcome(_copy(view, identity, with_member_ids=True))
+    return Outcome(outdated_copies(view, identity, with_member_ids=True))
 
 
 def _generate(view: View) -> Outcome:
@@ -89,55 +81,6 @@ def _unclaimed_volumes(view: View) -> str:
         f"To use that data, run kubectl fauna volume rebind {view.desired.name}. "
         "To start without it, list their UIDs in spec.bootstrap.discardVolumes: "
         + ", ".join(volumes)
-    )
-
-
-def _copy(view: View, identity: ClusterIdentity, *, with_member_ids: bool) -> tuple[Action, ...]:
-    """Return the updates of the outdated copies of the identity: the ConfigMap, then the PVCs."""
-
-    def differs(copy: ClusterIdentity | None) -> bool:
-        if copy is not None and not with_member_ids:
-            copy = msgspec.structs.replace(copy, next_member_id=identity.next_member_id)
-        return copy != identity
-
-    observed = view.observed
-    actions: list[Action] = []
-    if differs(observed.config_map_identity):
-        actions.append(_write_config_map(view, identity))
-    annotations: dict[str, str | None] = dict(pvc_annotations(view.desired, identity))
-    actions += (
-        Annotate(
-            "PersistentVolumeClaim",
-            pvc.name,
-            pvc.uid,
-            pvc.resource_version,
-            annotations={**annotations, names.PVC_UID: pvc.uid},
-            why="identity",
-        )
-        for pvc in observed.inventory.pvcs
-        if pvc.is_own(view.desired.uid) and not pvc.quarantined
-        if (differs(pvc.identity) or not pvc.uid_recorded) and not _is_superseded(pvc, identity)
-    )
-    return tuple(actions)
-
-
-def _write_config_map(view: View, identity: ClusterIdentity) -> Action:
-    manifest = identity_config_map(view.desired, identity)
-    if not view.observed.config_map_version:
-        return Create(manifest)
-    manifest["metadata"]["resourceVersion"] = view.observed.config_map_version
-    return Apply(manifest)
-
-
-def _is_superseded(pvc: Pvc, identity: ClusterIdentity) -> bool:
-    """Return whether a PVC belongs to an earlier incarnation, whose identity it must keep."""
-    starts_incarnation = (
-        identity.restore_origin is not None and identity.restore_origin.member == pvc.member_id
-    )
-    return (
-        pvc.identity is not None
-        and pvc.identity.incarnation < identity.incarnation
-        and not starts_incarnation
     )
 
 

@@ -278,8 +278,10 @@ def _add_voter(view: View) -> Outcome:
             return promote_when_ready(view, last_choice).using_node_list()
         if not is_due and learner is None and len(learners) > spec.read_replicas:
             return drain_and_remove(view, [max(peer.id for peer in crowding)]).using_node_list()
-    if learner is None or (members < spec.voters and not roster.caught_up(view, learner)):
+    if learner is None:
         return add_member(view)
+    if members < spec.voters and (view.pauses_writes or not roster.caught_up(view, learner)):
+        return add_member(view)  # so that the new voters copy at the same time
     return promote_when_ready(view, learner)
 
 

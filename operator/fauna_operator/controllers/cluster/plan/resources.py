@@ -213,7 +213,9 @@ def ensure_pvcs(view: View) -> Outcome:
         )
         actions.append(Create(pvc))
         replaces = 0  # the others scale up, and do not count towards the limit of replacements
-    return Outcome(tuple(actions))
+    origin = view.identity.pending_restore  # The restored member's pod does not need them.
+    is_first_missing = origin is not None and view.observed.pod(origin.member) is None
+    return Outcome(tuple(actions), can_wait=is_first_missing)
 
 
 def _presumed_lost(view: View) -> int:
@@ -422,13 +424,16 @@ def ensure_labels(view: View) -> Outcome:
         is_retiring = not pod.ready and pod.member_id not in current
         if pod.role != role and not (pod.deleting or is_retiring):
             actions.append(_annotate(pod, labels={ROLE: role}, why=role))
-    return Outcome(tuple(actions))
+    pod = view.observed.pod(leader.member_id) if leader is not None else None
+    is_routed = pod is not None and pod.role == "leader"
+    return Outcome(tuple(actions), can_wait=is_routed and view.pauses_writes)
 
 
 def mark_volumes(view: View) -> Outcome:
     """Record each data directory's nonce on its PVC.
 
     The PVC of a diverged member is marked too, because its pod is gone when it is quarantined.
+    After a restore, the marks can wait for the last voter, because no write precedes that.
     """
     configuration = view.configuration
     actions = []
@@ -449,7 +454,8 @@ def mark_volumes(view: View) -> Outcome:
         elif is_placed and (pvc.any_zone or pvc.no_node_added):
             cleared = dict.fromkeys((ANY_ZONE, NO_NODE_ADDED))
             actions.append(_annotate(pvc, annotations=cleared, why="placed"))
-    return Outcome(tuple(actions))
+    is_growing = len(configuration.voters) < view.desired.spec.voters
+    return Outcome(tuple(actions), can_wait=is_growing and view.pauses_writes)
 
 
 def _has_diverged(view: View, member_id: int) -> bool:

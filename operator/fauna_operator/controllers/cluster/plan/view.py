@@ -52,6 +52,7 @@ class Outcome(msgspec.Struct, frozen=True):
     actions: tuple[Action, ...] = ()
     blocked: tuple[Blocked, ...] = ()
     uses_node_list: bool = False  # the actions depend on nodes other than the cluster's own
+    can_wait: bool = False  # the actions protect nothing, so those of any later rule go first
 
     @classmethod
     def stop(cls, reason: AnyReason, message: str) -> Outcome:
@@ -129,6 +130,14 @@ class View:
         configuration = self.observed.configuration
         assert configuration is not None, "an earlier rule stops the plan if this is missing"
         return configuration
+
+    @property
+    def pauses_writes(self) -> bool:
+        """Return whether a committed restore is known not to have enabled writes yet."""
+        leader = self.observed.leader
+        if leader is None:
+            return self.identity.pending_restore is not None
+        return not leader.open and self.identity.restore_origin is not None
 
     @property
     def server_secret_unusable(self) -> bool:

@@ -293,7 +293,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     shutdown_delay: Annotated[Duration, duration_range("0s", "10m")] = "5s"
     """How long a terminating member keeps serving while it is removed from the Services and its
     clients reconnect: `0s` to `10m`. Increase it for a load balancer that is slow to remove
-    endpoints."""
+    endpoints. A restore or a quorum recovery stops the members within 3 s."""
 
     shutdown_timeout: Annotated[Duration, duration_range("0s", "10m")] = "15s"
     """How long requests in progress may take after the shutdown delay: `0s` to `10m`."""

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import copy
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -562,6 +563,10 @@ def test_restore_reports_its_true_outcome_if_the_cluster_is_replaced_meanwhile(
 ) -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    if phase == "Restoring":  # It lasts only while the Job runs.
+        tick_until(env, "back", "Fencing")
+        with patch.object(env, "_run_job"):
+            tick_until(env, "back", phase)
     tick_until(env, "back", phase)
 
     delete_cluster(env)

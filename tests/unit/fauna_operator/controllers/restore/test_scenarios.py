@@ -368,7 +368,7 @@ def test_deleting_restore_before_new_incarnation_cancels_it() -> None:
     env = ready_cluster()
     env.request_restore(EXTERNAL, "back", safetyBackup=False)
     operator = Operator(env)
-    while "Restoring" != env.restores()["back"]:
+    while env.alive():
         asyncio.run(operator.tick())
     del env.objects["FaunaRestore", "back"]
 

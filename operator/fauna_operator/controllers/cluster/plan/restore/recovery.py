@@ -2,8 +2,8 @@
 
     Accepted → Fencing → [Restoring] → (commit point) → Starting → ScalingUp → Completed
 
-A Job restores the backup to a new volume. It starts while the members stop, and the phase is
-Restoring once they have. A recovery from a surviving member has no Job; see `survivors.py`.
+A Job restores the backup to a new volume. It is created just before the members stop, and the phase
+is Restoring once they have. A recovery from a surviving member has no Job; see `survivors.py`.
 
 The commit point is one write of the cluster identity. It increments the incarnation and records a
 `RestoreOrigin`, which names the member that starts the new incarnation. Before that write, the
@@ -29,6 +29,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
     stop_pod,
     wait_for,
 )
+from fauna_operator.controllers.cluster.plan.identity_copies import persist
 from fauna_operator.controllers.cluster.plan.resources import resize_pvcs
 from fauna_operator.controllers.cluster.plan.restore.survivors import select_and_fence
 from fauna_operator.controllers.cluster.plan.restore.total_loss import is_total_loss
@@ -47,11 +48,12 @@ from fauna_operator.model import (
     Pvc,
 )
 from fauna_operator.model.api.cluster.status import RestoreOrigin
-from fauna_operator.model.api.units import iso, seconds
+from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import out_of
 from fauna_operator.model.consent import history_of
 from fauna_operator.model.enums import Reason, RestorePhase
 from fauna_operator.model.names import RESTORE
+from fauna_operator.model.observed import stored_watermarks
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, RestoreChanges, RestoreRequest
 from fauna_operator.model.results.jobs import RestoreResult, updated_warnings
@@ -125,7 +127,7 @@ def _prepare(view: View, request: RestoreRequest) -> Outcome:
     if not request.from_survivor:
         return _restore_in_place(view, request)
     outcome = select_and_fence(view, request)
-    return outcome if outcome != NOTHING else Outcome((_commit(view, request),))
+    return outcome if outcome != NOTHING else Outcome(_commit(view, request))
 
 
 def _precondition_error(view: View, request: RestoreRequest) -> str:
@@ -180,25 +182,31 @@ def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     if status.phase == RestorePhase.FENCING:
         lowest = min_timestamp(view)
         is_early_job_valid = status.member and lowest <= status.min_timestamp_micros
-        changes: RestoreChanges = {} if is_early_job_valid else _new_volume(view, request, lowest)
-        changes["phase"] = RestorePhase.RESTORING
-        changes["message"] = "restoring the backup to a new volume"
-        return report(view, request, **changes)
+        job = _job_of(view, request)
+        if not (is_early_job_valid and job is not None and job.state == "Complete"):
+            changes = {} if is_early_job_valid else _new_volume(view, request, lowest)
+            message = "restoring the backup to a new volume"
+            return report(view, request, phase=RestorePhase.RESTORING, message=message, **changes)
     return _start_job(view, request) or _await_job(view, request)
 
 
+def _job_of(view: View, request: RestoreRequest) -> Job | None:
+    return next((job for job in view.observed.jobs if job.name == f"{request.name}-restore"), None)
+
+
 def _start_early(view: View, request: RestoreRequest) -> Outcome | None:
-    """Take a step towards the Job while the members stop, or return None if there is none."""
+    """Take a step towards the Job before the members stop, or return None if there is none."""
     pods = view.observed.inventory.pods
-    is_prompt = 2 * seconds(view.desired.spec.server.shutdown_delay) <= STOPPING_S_MAX
-    is_stopping = all(pod.deleting and view.observed.node_is_ready(pod) for pod in pods)
-    if request.status.phase != RestorePhase.FENCING or not (is_prompt and is_stopping):
+    can_stop = all(view.observed.node_is_ready(p) and not view.holds_deleted_pvc(p) for p in pods)
+    if request.status.phase != RestorePhase.FENCING or not can_stop:
         return None
     if view.observed.refusals:  # A quota may have room for the Job once the members are gone.
         return None
     if request.status.member:
         return _start_job(view, request)
-    lowest = min_timestamp(view) and min_timestamp(view) + STOPPING_S_MAX * MICROS_PER_S
+    # A new operator process would check the result against the stored watermarks alone.
+    lowest = min_timestamp(view, *stored_watermarks(view.observed.status).values())
+    lowest = lowest and lowest + STOPPING_S_MAX * MICROS_PER_S
     reported = report(view, request, **_new_volume(view, request, lowest))
     return Outcome((*reported.actions, PersistIdentity(view.identity.with_member_ids(1))))
 
@@ -264,7 +272,8 @@ def _start_job(view: View, request: RestoreRequest) -> Outcome | None:
 def _await_job(view: View, request: RestoreRequest) -> Outcome:
     """Commit the new incarnation when the Job has completed."""
     status = request.status
-    job = next(job for job in view.observed.jobs if job.name == f"{request.name}-restore")
+    job = _job_of(view, request)
+    assert job is not None, "_start_job has found it"
     if why := _job_error(job):
         return fail_restore(view, request, why)
     if job.state != "Complete":
@@ -274,6 +283,7 @@ def _await_job(view: View, request: RestoreRequest) -> Outcome:
     reported = report(
         view,
         request,
+        phase=RestorePhase.RESTORING,
         message="the backup has been restored to the volume",
         restored_index=result.index,
         restored_time=iso(result.txn_ts / 1e6) if result.txn_ts else "",
@@ -281,7 +291,7 @@ def _await_job(view: View, request: RestoreRequest) -> Outcome:
         warnings=updated_warnings(status.warnings, result.warnings),
         possible_data_loss=request.possible_loss(result.txn_ts, view.now),
     )
-    return Outcome((*reported.actions, _commit(view, request)))
+    return Outcome((*reported.actions, *_commit(view, request)))
 
 
 def _create_pvc(view: View, request: RestoreRequest) -> Outcome:
@@ -330,8 +340,8 @@ def _job_error(job: Job) -> str:
     return f"Job {job.name} failed: {job.message}" if job.state == "Failed" else ""
 
 
-def _commit(view: View, request: RestoreRequest) -> PersistIdentity:
-    """Return the action that persists the new incarnation. This is the point of no return."""
+def _commit(view: View, request: RestoreRequest) -> tuple[Action, ...]:
+    """Return the actions that persist the new incarnation. The first is the point of no return."""
     status = request.status
     restore_origin = RestoreOrigin(
         restore=request.name,
@@ -346,7 +356,7 @@ def _commit(view: View, request: RestoreRequest) -> PersistIdentity:
     )
     if not request.from_survivor:  # the other members start beside the restored one
         identity = identity.with_member_ids(view.desired.spec.replicas - 1)
-    return PersistIdentity(identity.with_applied_restore(request.fingerprint))
+    return persist(view, identity.with_applied_restore(request.fingerprint))
 
 
 def _start_incarnation(
@@ -381,12 +391,11 @@ def _start_incarnation(
         for pvc in inventory.pvcs
         if pvc.member_id not in starting and not pvc.quarantined and not pvc.deleting
     )
-    if quarantines:
+    if request is None or request.uid != restore_origin.uid:
         return Outcome(quarantines)
-    if request is not None and request.uid == restore_origin.uid:
-        message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
-        return _report_progress(view, request, RestorePhase.STARTING, message)
-    return NOTHING
+    message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
+    reported = _report_progress(view, request, RestorePhase.STARTING, message)
+    return Outcome((*quarantines, *reported.actions)) if quarantines else reported
 
 
 def _report_progress(
@@ -399,13 +408,14 @@ def _report_progress(
     reasons |= {
         each.message: each.reason for each in refusals if each.reason == Reason.CREATE_REFUSED
     }
-    return report(
+    reported = report(
         view,
         request,
         phase=phase,
         message="; ".join([message, *sorted(reasons)]),
         cause=min(PERSISTENT_REASONS.intersection(reasons.values()), default=None),
     )
+    return Outcome(reported.actions, can_wait=view.pauses_writes and request.status.phase == phase)
 
 
 def complete_restore(view: View) -> Outcome:

@@ -461,8 +461,9 @@ def test_old_volume_that_appears_during_a_restore_is_quarantined() -> None:
 @pytest.mark.slow
 def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
     run = restore(3)
-    run.until(lambda: find_condition(run.status, "Available", "False"))
+    run.until(lambda: run.env.restores() == {"back": "Fencing"})
     run.env.runs_jobs = False
+    run.until(lambda: find_condition(run.status, "Available", "False"))
 
     run.wait(2 * START_S_MAX)
 
@@ -472,8 +473,9 @@ def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
 @pytest.mark.slow
 def test_restore_whose_job_cannot_start_is_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
     run = restore(3)
-    run.until(lambda: find_condition(run.status, "Available", "False"))
+    run.until(lambda: run.env.restores() == {"back": "Fencing"})
     run.env.runs_jobs = False
+    run.until(lambda: find_condition(run.status, "Available", "False"))
     problem = Problem("back-restore", Reason.UNSCHEDULABLE)
     read_job = observe.read_job
 

@@ -418,7 +418,7 @@ def test_terminating_pod_is_fenced_only_if_node_is_gone_or_out_of_service(
     )
 
     if fenced:
-        (identity,) = outcome.actions
+        identity = outcome.actions[0]
         assert isinstance(identity, PersistIdentity)
         assert 2 == identity.identity.incarnation
         assert (
@@ -528,6 +528,12 @@ COMPLETED_JOB = Job(
     "back-restore", "j1", "1", "c4", "Complete", "", {"index": 20, "txn_ts": 5, "term": 2}
 )
 ID_RESERVED = msgspec.structs.replace(IDENTITY, next_member_id=5)
+FENCING_WITH_PVC: dict[str, Any] = {
+    "restore": request(BACKUP, phase="Fencing", member=4, source=STORED),
+    "identity": ID_RESERVED,
+    "pods": (pod(1), pod(2)),
+    "pvcs": (pvc(1), pvc(2), pvc(4, restore="r1")),
+}
 
 
 @pytest.mark.parametrize(
@@ -536,6 +542,11 @@ ID_RESERVED = msgspec.structs.replace(IDENTITY, next_member_id=5)
         ({"restore": request(BACKUP)}, ["report back Fencing: stopping the members"]),
         (
             {"restore": request(BACKUP, phase="Fencing"), "pods": (pod(1), pod(2))},
+            ["report back Fencing: ", "persist identity (bootstrapped, next member ID 5)"],
+        ),
+        (FENCING_WITH_PVC, ["create Job back-restore"]),
+        (
+            FENCING_WITH_PVC | {"jobs": (COMPLETED_JOB,)},
             [
                 "delete Pod orders-1 (FaunaRestore back)",
                 "delete Pod orders-2 (FaunaRestore back)",
@@ -584,6 +595,9 @@ ID_RESERVED = msgspec.structs.replace(IDENTITY, next_member_id=5)
             [
                 "report back Restoring: the backup has been restored to the volume",
                 "persist identity (bootstrapped, next member ID 7)",
+                "create ConfigMap orders-identity",
+                "annotate PersistentVolumeClaim data-orders-1 (identity)",
+                "annotate PersistentVolumeClaim data-orders-4 (identity)",
             ],
         ),
         (
@@ -593,8 +607,14 @@ ID_RESERVED = msgspec.structs.replace(IDENTITY, next_member_id=5)
     ],
 )
 def test_in_place_restore_steps(given: dict[str, Any], lines: list[str]) -> None:
-    """Stop all members, reserve a member ID, restore a new volume and persist the incarnation."""
+    """Reserve a member ID, create the Job, stop all members and persist the incarnation."""
     assert lines == action_texts(recover(view(**given)))
+
+
+def test_members_of_a_restore_do_not_get_their_own_grace_period() -> None:
+    actions = recover(view(**FENCING_WITH_PVC, jobs=(COMPLETED_JOB,))).actions
+
+    assert [3, 3] == [each.grace_s for each in actions]  # type: ignore[union-attr]
 
 
 def test_in_place_restore_records_restored_member_as_origin() -> None:
@@ -605,7 +625,7 @@ def test_in_place_restore_records_restored_member_as_origin() -> None:
         jobs=(COMPLETED_JOB,),
     )
 
-    identity = recover(given).actions[-1].identity  # type: ignore[union-attr]
+    identity = recover(given).actions[1].identity  # type: ignore[union-attr]
 
     assert (2, RestoreOrigin("back", "r1", 4, 1, from_survivor=False, min_timestamp_micros=77)) == (
         identity.incarnation,

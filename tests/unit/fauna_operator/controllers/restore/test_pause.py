@@ -1,6 +1,7 @@
-"""The restore Job that starts while the members stop."""
+"""The steps of a restore in place that precede the pause in writes, and those within it."""
 
 import asyncio
+import re
 import time
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from fauna_operator.controllers.cluster.plan.fencing import TIMESTAMP_MARGIN_S
 from fauna_operator.controllers.cluster.plan.restore.recovery import STOPPING_S_MAX
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.model import names
 from support.k8s.fake_cluster import NAME, NAMESPACE
 from support.k8s.fake_restore import (
     EXTERNAL,
@@ -49,3 +51,43 @@ def test_early_job_is_used_only_if_its_timestamps_follow_those_of_the_old_member
     assert lowest >= (stopping_s + TIMESTAMP_MARGIN_S) * 1e6  # The fake's timestamps begin at 0.
     assert [member] == voters(env)
     assert "Completed" == restore_status(env, "back")["phase"]
+
+
+@pytest.mark.slow
+def test_early_job_survives_a_restart_of_the_operator_that_finds_old_watermarks() -> None:
+    env = new_environment(replicas=1)
+    asyncio.run(converge(env, Operator(env)))
+    later = time.time() + 2 * STOPPING_S_MAX
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+
+    while env.current_incarnation() == 1:
+        operator = Operator(env)
+        operator.cluster = ClusterReconciler(env, env, (NAMESPACE, NAME), wall_clock=lambda: later)
+        asyncio.run(operator.tick())
+
+    assert [2] == voters(env)
+
+
+@pytest.mark.slow
+def test_pause_has_only_the_steps_that_writes_depend_on() -> None:
+    env = new_environment(replicas=3)
+    asyncio.run(converge(env, operator := Operator(env)))
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+
+    while env.alive():
+        asyncio.run(operator.tick())
+    assert ("Job", "back-restore") in env.objects
+    env.log.clear()
+
+    reconciles = 0
+    while not (2 in env.groups and env.groups[2].open):
+        asyncio.run(operator.tick())
+        reconciles += 1
+
+    assert 17 == reconciles
+    changes = re.findall(r'"op":"(\w+)"', "".join(env.log))
+    assert ["add_learner", "add_learner", "promote", "promote"] == changes
+    for member in (4, 5, 6):
+        pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-{member}"]
+        assert names.NONCE in pvc["metadata"]["annotations"]
+    assert "leader" == env.objects["Pod", f"{NAME}-4"]["metadata"]["labels"][names.ROLE]
