@@ -47,6 +47,8 @@ IDLE_S = 300.0  # changes to the cluster or its backups wake the loop sooner
 POLL_S = 15.0  # neither the archiver's Deployment nor its report is watched
 SETTLING_S = 120.0  # after Recoverable has changed, someone is likely to watch the status
 SETTLING_POLL_S = 2.0  # during that time, if the condition is not true
+# Each step of a restore wakes this controller, whose requests would compete with the next step.
+RESTORING_PACE_S = 3.0
 REPORT_AGE_S_MAX = 2.5 * POLL_S  # a report stands in for two that the archiver does not send
 ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
 NOT_TRUE: tuple[ConditionStatus, ...] = ("False", "Unknown")
@@ -93,6 +95,7 @@ class ArchiveReconciler(Reconciler):
         self._nodes = nodes or NodeCache(self._kube)
         self._expiry = BackupExpiry(self._kube)
         self._written_at = 0.0  # Unix time of the last status write
+        self._paced_until = 0.0  # Unix time
         self._idle: Idle | None = None
 
     async def reconcile(self) -> float | None:
@@ -101,6 +104,8 @@ class ArchiveReconciler(Reconciler):
         Returns None if the cluster is gone. An idle cluster that has not changed is not read. If
         it has no backups and only the FaunaCluster has changed, nothing else is read.
         """
+        if self._changes and 0 < (wait_s := self._paced_until - self._clock()) <= RESTORING_PACE_S:
+            return wait_s
         count = self._changes.count(self._key) if self._changes else None
         versions = self._versions()
         idle = self._idle if self._idle and self._clock() < self._idle.expires_at else None
@@ -110,6 +115,8 @@ class ArchiveReconciler(Reconciler):
         resource = await self._read_cluster()
         if resource is None:
             return None
+        if cluster_status(resource).get("recovery") is not None:
+            self._paced_until = self._clock() + RESTORING_PACE_S
         referents = await read_referents(self._kube, resource)
         desired = Desired.from_resource(resource, self._policy.member_image, referents)
         desired = with_proven_images(desired, cluster_status(resource))

@@ -6,10 +6,13 @@ import time
 
 import pytest
 
+from fauna_operator.controllers.archive.reconciler import RESTORING_PACE_S, ArchiveReconciler
 from fauna_operator.controllers.cluster.plan.fencing import TIMESTAMP_MARGIN_S
 from fauna_operator.controllers.cluster.plan.restore.recovery import STOPPING_S_MAX
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import names
+from fauna_operator.runtime.change_tracker import ChangeTracker
+from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE
 from support.k8s.fake_restore import (
     EXTERNAL,
@@ -84,10 +87,24 @@ def test_pause_has_only_the_steps_that_writes_depend_on() -> None:
         asyncio.run(operator.tick())
         reconciles += 1
 
-    assert 17 == reconciles
+    assert 16 == reconciles
     changes = re.findall(r'"op":"(\w+)"', "".join(env.log))
     assert ["add_learner", "add_learner", "promote", "promote"] == changes
     for member in (4, 5, 6):
         pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-{member}"]
         assert names.NONCE in pvc["metadata"]["annotations"]
     assert "leader" == env.objects["Pod", f"{NAME}-4"]["metadata"]["labels"][names.ROLE]
+
+
+def test_archive_controller_does_not_follow_every_step_of_a_restore() -> None:
+    env, now = new_environment(replicas=1), [time.time()]
+    env.objects[names.KIND, NAME]["status"] = {"recovery": {"restore": "back", "phase": "Starting"}}
+    archive = ArchiveReconciler(
+        env, (NAMESPACE, NAME), lambda: now[0], changes=ChangeTracker(), read_report=no_report
+    )
+    asyncio.run(archive.reconcile())
+    del env.objects[names.KIND, NAME]
+
+    assert RESTORING_PACE_S == asyncio.run(archive.reconcile())
+    now[0] += RESTORING_PACE_S
+    assert asyncio.run(archive.reconcile()) is None

@@ -12,6 +12,7 @@ that time.
 from fauna_operator.controllers.cluster.plan.role.rebuild import settle_role
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Create
+from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.recovery_time import BASE_BACKUP_HOLD_S_MAX
 from fauna_operator.render.restores import base_backup, base_backup_name
@@ -23,7 +24,9 @@ def take_base_backup(view: View) -> Outcome:
     if not (is_leading and _is_due(view)) or view.observed.base_backup or settle_role(view).actions:
         return NOTHING
     name = base_backup_name(view.desired, view.identity)
-    return Outcome((Create(base_backup(view.desired, name, requires_health=False)),))
+    backup = base_backup(view.desired, name, requires_health=False)
+    backup["metadata"]["finalizers"] = [FINALIZER]  # so that its first reconcile can start it
+    return Outcome((Create(backup),))
 
 
 def await_base_backup(view: View) -> Outcome:

@@ -57,6 +57,7 @@ from fauna_operator.model.observed import stored_watermarks
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, RestoreChanges, RestoreRequest
 from fauna_operator.model.results.jobs import RestoreResult, updated_warnings
+from fauna_operator.render import pvc_annotations
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import (
     RestoreJobSpec,
@@ -425,14 +426,17 @@ def complete_restore(view: View) -> Outcome:
         return NOTHING
     if view.configuration.id.incarnation != view.identity.incarnation:
         return Outcome.stop(Reason.RECOVERING, "waiting for a leader of the new incarnation")
-    pvc = view.observed.pvc(restore_origin.member)
-    actions: list[Action] = []
-    if pvc is not None and pvc.restore:
-        target = ("PersistentVolumeClaim", pvc.name, pvc.uid, pvc.resource_version)
-        actions.append(Annotate(*target, {RESTORE: None}, why="restored"))
     completed = msgspec.structs.replace(restore_origin, completed=True)
     identity = msgspec.structs.replace(view.identity, restore_origin=completed)
-    return Outcome((*actions, PersistIdentity(identity)))
+    actions = persist(view, identity)
+    pvc = view.observed.pvc(restore_origin.member)
+    if pvc is None or not pvc.restore:
+        return Outcome(actions)
+    # This write comes first, and also has the PVC's copy, because it changes the PVC's version.
+    target = ("PersistentVolumeClaim", pvc.name, pvc.uid, pvc.resource_version)
+    annotations = {**pvc_annotations(view.desired, identity), RESTORE: None}
+    others = (each for each in actions if not (isinstance(each, Annotate) and each.uid == pvc.uid))
+    return Outcome((Annotate(*target, annotations, why="restored"), *others))
 
 
 def _report_scale_up(

@@ -510,7 +510,7 @@ def test_restore_completes_when_new_incarnation_has_a_leader() -> None:
     done = complete_restore(view(leader, pvcs=(pvc(1),), identity=RECOVERING))
 
     unmarking = "annotate PersistentVolumeClaim data-orders-1 (restored)"
-    assert [unmarking, *action_texts(done)] == action_texts(marked)
+    assert [unmarking, *action_texts(done)[:-1]] == action_texts(marked)
     assert done.actions[0].identity.restore_origin.completed  # type: ignore[union-attr]
 
 
