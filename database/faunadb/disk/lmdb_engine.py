@@ -33,6 +33,7 @@ import struct
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
+from functools import partial
 from itertools import pairwise
 from operator import itemgetter, lt
 from pathlib import Path
@@ -257,6 +258,7 @@ class LmdbReader(BlockSource):
 
     A long scan in full-size blocks reads ahead once `major_faults` exceeds `faults`. A worker opens
     the state for each job, so that holds for all scans of a job that has waited for the disk.
+    A scan that asks for many pairs in small blocks reads ahead after each of its own faults.
     """
 
     __slots__ = ("_cursor", "_env", "_faults", "_file", "_gap", "_txn")
@@ -326,8 +328,18 @@ class LmdbReader(BlockSource):
     ) -> Iterator[Block]:
         end = AFTER_ALL_KEYS if end is None else end
         blocks = _scan_blocks(proxy(self._txn), start, end, count, bytes_max)
-        if self._file is None or bytes_max < BLOCK_BYTES_MAX:
+        if self._file is None or (
+            bytes_max < BLOCK_BYTES_MAX and 2 * count < READ_AHEAD_FROM_PAIRS
+        ):
             yield from blocks
+            return
+        read_ahead = partial(ReadAhead, self._file.fd, self._env.stat()["psize"], end=end)
+        if bytes_max < BLOCK_BYTES_MAX:  # It may end after any block, so it keeps no window.
+            faults = major_faults()
+            for small in blocks:
+                if faults < (faults := major_faults()):
+                    read_ahead(small.keys[-1]).reached(small.keys[-1], max(map(len, small.raws)))
+                yield small
             return
         read_count = count  # A scan that starts with large blocks is a long one.
         while read_count < READ_AHEAD_FROM_PAIRS or major_faults() <= self._faults:
@@ -336,7 +348,7 @@ class LmdbReader(BlockSource):
             yield block
             read_count = read_count + len(block)
             start = block.keys[-1]
-        ahead = ReadAhead(self._file.fd, self._env.stat()["psize"], start, end)
+        ahead = read_ahead(start)
         ahead.reached(start)
         for block in blocks:
             ahead.reached(block.keys[-1], max(map(len, block.raws)))

@@ -51,6 +51,14 @@ class CachedCollection(Protocol):
         """Count the `total` weight of this read's lookups towards filling the cache."""
         ...
 
+    def is_small_part(self, count: int) -> bool:
+        """Return whether so few documents are quicker to look up than patching the segments."""
+        ...
+
+    def expect(self, count: int) -> None:
+        """Let this read fill the cache at up to twice the cost of `count` lookups that follow."""
+        ...
+
     def find(self, ids: Sequence[int], name: str) -> tuple[list[Value], list[int]] | None:
         """Return the field `name` and the sizes of visible documents, or None if one is uncached.
 
@@ -61,8 +69,12 @@ class CachedCollection(Protocol):
     def first_run(self, ids: Sequence[int], names: Iterable[str]) -> Run | None:
         """Return the first of some visible documents that are in one segment with `names`.
 
-        The caller records the read.
+        A large read gets a temporary segment where the cache has none. The caller records the read.
         """
+        ...
+
+    def segment(self, doc_id: int, names: Iterable[str]) -> Any:
+        """Return the `CachedBlock` whose range has `doc_id`, or None. It counts as unread."""
         ...
 
     def matching_run(

@@ -8,7 +8,7 @@ As in SQL, aggregates ignore null.
 
 from array import array
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import repeat
 from operator import gt, lt
 from typing import Any
@@ -24,13 +24,15 @@ from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import type_mismatch
 from faunadb.fql.runtime.reading import Aggregate, WideBatch
 from faunadb.fql.runtime.state import Runtime
-from faunadb.model.values import Date, Long, Time
+from faunadb.model.values import LONG_MAX, Date, Long, Time
 
 GROUP_STEPS = 8  # Creating and sorting one field of a group.
 # Python's `==` and `<` agree with the total order for two values of one of these types, unless they
 # are NaN or zeros of different sign.
 _ORDERED_TYPES = frozenset({int, Long, float, Time, Date})
-_RESULT_GROUPS = 128  # The groups whose results are built at a time.
+_RESULT_GROUPS = 512  # The groups whose results are built at a time.
+MANY_GROUPS = 512
+JOINED_ROWS = 256 * 1024
 _SUMMANDS = NUMBERS | {type(None)}
 Column = Sequence[Any]
 
@@ -50,6 +52,9 @@ class Accumulator:
 
     def result(self, rt: Runtime, group: int) -> Any:
         raise NotImplementedError
+
+    def results(self, rt: Runtime, groups: Sequence[int]) -> Iterable[Any]:
+        return map(self.result, repeat(rt), groups)
 
     def require_numbers(self, values: Column) -> None:
         if not _SUMMANDS.issuperset(map(type, values)):
@@ -78,6 +83,9 @@ class Count(Accumulator):
     def result(self, rt: Runtime, group: int) -> int:  # noqa: ARG002
         return self.counts[group]
 
+    def results(self, rt: Runtime, groups: Sequence[int]) -> Iterable[int]:  # noqa: ARG002
+        return map(self.counts.__getitem__, groups)
+
 
 class Sum(Accumulator):
     def __init__(self, function: Any) -> None:
@@ -98,6 +106,15 @@ class Sum(Accumulator):
     def result(self, rt: Runtime, group: int) -> Any:  # noqa: ARG002
         total = self.totals[group]
         return total if type(total) is float else narrow(total)
+
+    def results(self, rt: Runtime, groups: Sequence[int]) -> Iterable[Any]:
+        totals = list(map(self.totals.__getitem__, groups))
+        is_plain = type(self) is Sum and set(map(type, totals)) == {int}
+        return (
+            totals
+            if is_plain and max(map(abs, totals)) <= LONG_MAX
+            else super().results(rt, groups)
+        )
 
 
 class Average(Sum):
@@ -216,9 +233,47 @@ def aggregate_all(rt: Runtime, kind: str, function: Any, batches: Iterable[Resul
     return accumulator.result(rt, 0)
 
 
+class GroupTable:
+    """The objects of groups, as `columns` by field. It creates each one on demand."""
+
+    def __init__(self, columns: dict[str, list[Any]]) -> None:
+        self.columns = columns
+
+    def __len__(self) -> int:
+        return len(self.columns["key"])
+
+    def __getitem__(self, place: int) -> dict[str, Any]:
+        return {name: values[place] for name, values in self.columns.items()}
+
+    def objects(self) -> list[dict[str, Any]]:
+        return list(map(self.__getitem__, range(len(self))))
+
+
+def _joined(
+    rt: Runtime, batches: Iterable[Results], is_due: Callable[[], bool]
+) -> Iterator[Results]:
+    """Join wide batches while that `is_due`, so that each value is looked up less often."""
+    held: list[WideBatch] = []
+
+    def release() -> Iterator[WideBatch]:
+        whole = held[0].joined(rt, held[1:]) if len(held) > 1 else None
+        yield from held if whole is None else [whole]
+        held.clear()
+
+    for batch in batches:
+        arrays = batch.joined(rt, ()) if isinstance(batch, WideBatch) and is_due() else None
+        if arrays is not None:
+            held.append(arrays)
+        if arrays is None or sum(one.size for one in held) >= JOINED_ROWS:
+            yield from release()
+        if arrays is None:
+            yield batch
+    yield from release()
+
+
 def aggregate_groups(
     rt: Runtime, key: Any, aggregates: Sequence[Aggregate], batches: Iterable[Results]
-) -> list[dict[str, Any]]:
+) -> GroupTable:
     """Return an object for each group, sorted by key.
 
     A batch has the column of the function `key`, followed by one for each aggregate.
@@ -226,7 +281,13 @@ def aggregate_groups(
     groups = Groups(key, GROUP_STEPS * (1 + len(aggregates)))
     sizes = Count(key)
     accumulators = [_accumulator(kind, function) for _, kind, function in aggregates]
-    for batch in batches:
+
+    def has_many_values() -> bool:
+        count = len(groups.keys)  # Nearly all of the first keys differ if there are many groups.
+        is_counted = DistinctCount in map(type, accumulators)
+        return is_counted or count >= MANY_GROUPS or count > 0.9 * sum(sizes.counts)
+
+    for batch in _joined(rt, batches, has_many_values):
         if isinstance(batch, WideBatch):
             batch.aggregate(rt, groups, [sizes, *accumulators])
             continue
@@ -239,11 +300,13 @@ def aggregate_groups(
             accumulator.add(rt, numbers, values)
     names = "key", "count", *[name for name, _, _ in aggregates]
     order = groups.in_order(rt)
-    found: list[dict[str, Any]] = []
+    found: list[list[Any]] = [[] for _ in names]
     for start in range(0, len(order), _RESULT_GROUPS):
         some = order[start : start + _RESULT_GROUPS]
         rt.charge(len(some) * len(names))
-        results = [map(one.result, repeat(rt), some) for one in (sizes, *accumulators)]
-        rows = zip(map(groups.keys.__getitem__, some), *results, strict=True)
-        found += map(dict, map(zip, repeat(names), rows))
-    return found
+        results = [one.results(rt, some) for one in (sizes, *accumulators)]
+        for column, added in zip(
+            found, [map(groups.keys.__getitem__, some), *results], strict=True
+        ):
+            column.extend(added)
+    return GroupTable(dict(zip(names, found, strict=True)))

@@ -2,6 +2,7 @@
 
 from array import array
 from collections.abc import Iterator, Sequence
+from io import BytesIO
 
 import msgspec
 import numpy as np
@@ -34,11 +35,11 @@ class Packed(msgspec.Struct, frozen=True, eq=False, gc=False):
         starts, ends = self.offsets[places].tolist(), self.offsets[1:][places].tolist()
         return list(map(self.buffer.__getitem__, map(slice, starts, ends)))
 
-    def chunks(self) -> Iterator[range]:
-        """Divide the places into runs of about `CHUNK_BYTES`, or of one larger value."""
+    def chunks(self, size_bytes: int = CHUNK_BYTES) -> Iterator[range]:
+        """Divide the places into runs of about `size_bytes`, or of one larger value."""
         start = 0
         while start < len(self):
-            limit = self.offsets.dtype.type(self.offsets[start] + CHUNK_BYTES)
+            limit = self.offsets.dtype.type(self.offsets[start] + size_bytes)
             end = max(start + 1, int(self.offsets.searchsorted(limit, "right")) - 1)
             yield range(start, end := min(end, start + CHUNK_BYTES // 8))
             start = end
@@ -77,19 +78,19 @@ class Packer:
     """Collects the values of a `Packed`."""
 
     def __init__(self) -> None:
-        self._parts: list[bytes] = []
+        self._buffer = BytesIO()  # It returns its content without a copy.
         self._lengths = array("i", [0])
 
     def add(self, values: Sequence[Encoded]) -> None:
-        self._parts.append(b"".join(values))
+        self._buffer.write(b"".join(values))
         self._lengths.fromlist(list(map(len, values)))
 
     def joined(self) -> bytes:
-        return b"".join(self._parts)
+        return self._buffer.getvalue()
 
     def finish(self) -> Packed:
         found = Packed(self.joined(), np.cumsum(self._lengths, dtype=np.int32))
-        self._parts.clear()
+        self._buffer.close()
         return found
 
 

@@ -5,7 +5,9 @@ from itertools import count
 
 import pytest
 
+from faunadb.fql.executor.batches import control
 from faunadb.node.overload.costs import CEILING_S
+from faunadb.node.overload.pauses import EXTRA_S_MAX, FIRST_TURN_S, Evaluations
 from faunadb.node.query import metered_reader
 from faunadb.store.columns import segments
 from faunadb.store.columns.segments import Rows
@@ -82,7 +84,13 @@ class Interleaving:
 
     def whole_report(self):
         text = self.rng.choice(list(REPORTS))
-        assert REPORTS[text](self.rows) == self.leader.data(text), text
+        outcomes = self.leader.submit(query(text))
+        self.iterate()
+        while not outcomes:  # It waits for the fill of a paused report.
+            assert self.evaluations.paused
+            self.continue_report()
+            self.iterate()
+        assert [REPORTS[text](self.rows)] == list(map(value, outcomes)), text
 
     def write(self, size=1):
         rng = self.rng
@@ -190,12 +198,154 @@ def test_report_that_moves_to_a_worker_leaves_its_segments(monkeypatch):
     assert 0 < decoded == leader.state.columns.decoded_total
 
 
+def cold_burst(monkeypatch, size):
+    """Return a world whose reports wait for a fill by the one with the latest time."""
+    cache_small_collections(monkeypatch, random.Random(0), "warm")
+    monkeypatch.setattr(segments, "ROWS_MAX", 4)
+    world = Interleaving(random.Random(0), monkeypatch)
+    world.leader.data(SUM)
+    (table,) = world.cache.tables.values()
+    for slot in table.slots:
+        world.cache.remove(table, slot)
+    world.cache.decoded_total = 0
+    world.evaluations.now_s = count().__next__
+    with table.filling():
+        for _ in range(size):
+            world.leader.cluster.tick(1)
+            world.reports.append((SUM, sum(range(DOCUMENTS)), world.leader.submit(query(SUM))))
+            world.iterate()
+    *others, latest = world.evaluations.paused
+    for evaluation in (latest, *others):
+        world.evaluations._take_turn(evaluation)
+    assert 1 == table.fills_count
+    return world
+
+
+def test_concurrent_reports_fill_each_segment_once(monkeypatch):
+    world = cold_burst(monkeypatch, 3)
+    *waiting, filling = world.evaluations.paused
+    served = []
+    take_turn = world.evaluations._take_turn
+    monkeypatch.setattr(
+        world.evaluations, "_take_turn", lambda it: take_turn(served.append(it) or it)
+    )
+
+    while not any(one.is_ready() for one in waiting):
+        Evaluations.take_turns(world.evaluations, lambda *_: None)
+
+    assert {filling} == set(served)
+    world.check()
+    assert DOCUMENTS + segments.ROWS_MAX == world.cache.decoded_total  # The first gains a field.
+
+
+def test_report_that_is_older_than_the_table_fills_it_for_its_own_time(monkeypatch):
+    cache_small_collections(monkeypatch, random.Random(0), "warm")
+    world = Interleaving(random.Random(0), monkeypatch)
+    world.evaluations.now_s = count().__next__
+    world.reports.append((SUM, sum(range(DOCUMENTS)), world.leader.submit(query(SUM))))
+    world.iterate()
+    world.evaluations.now_s = world.leader.clock.monotonic_s
+    assert not world.cache.tables
+
+    world.leader.data("T(20)!.update({a: 1020}).a")
+    assert 1020 == world.leader.data("T(20)!.a")  # The cache learns of a write before a read.
+    world.check()
+    decoded = world.cache.decoded_total
+
+    assert world.cache.served_total > DOCUMENTS // 2
+    assert sum(range(DOCUMENTS)) + 1000 == world.leader.data(SUM)
+    assert world.cache.decoded_total - decoded < DOCUMENTS // 2
+
+
+def test_cancelled_fill_releases_those_that_wait_and_leaves_its_segments(monkeypatch):
+    world = cold_burst(monkeypatch, 2)
+    waiting, filling = world.evaluations.paused
+    (table,) = world.cache.tables.values()
+    while len(table.slots) < 3 or not table.fills_count:
+        world.evaluations._take_turn(filling)
+    while waiting.is_ready is None or waiting.is_ready():
+        world.evaluations._take_turn(waiting)
+    world.reports.pop()
+
+    world.evaluations.cancel(filling.call.query)
+    Evaluations.take_turns(world.evaluations, lambda *_: None)
+
+    assert filling not in world.evaluations.paused
+    assert waiting.is_ready is None or waiting.is_ready()
+    world.check()
+    assert DOCUMENTS <= world.cache.decoded_total <= DOCUMENTS + 2 * segments.ROWS_MAX
+
+
+@pytest.mark.parametrize("text", [SUM, "T.byKind(1).sum(.b)"])
+@pytest.mark.usefixtures("small_cache")
+def test_report_without_room_stays_on_the_event_loop_however_long_it_waits_for_pages(
+    monkeypatch, text
+):
+    monkeypatch.setattr(control, "BATCH_ROWS", control.BATCH_ROWS_MIN)
+    leader = leader_with(100)
+    leader.state.columns.bytes_max = lambda: 2000
+    waits_s = [0.0]
+    add = Rows.add
+
+    def add_from_disk(rows, block):
+        waits_s[0] += EXTRA_S_MAX
+        leader.cluster.now_s += 2 * FIRST_TURN_S
+        add(rows, block)
+
+    monkeypatch.setattr(Rows, "add", add_from_disk)
+    monkeypatch.setattr(type(leader.clock), "disk_wait_s", lambda _: waits_s[0])
+    outcomes = leader.submit(query(text))
+    while not outcomes:
+        assert not leader.workers.jobs
+        leader.member.end_batch()
+
+    rows = {n: {"kind": n % 2, "a": n, "b": n} for n in range(100)}
+    assert [REPORTS[text](rows)] == list(map(value, outcomes))
+    assert waits_s[0] > EXTRA_S_MAX
+
+
+def test_memory_that_other_work_releases_is_not_the_growth_of_a_report(monkeypatch):
+    world = cold_burst(monkeypatch, 1)
+    (filling,) = world.evaluations.paused
+    (table,) = world.cache.tables.values()
+    first_bytes = filling.memory_bytes()
+    filling.extra_s = 0.01  # The clock of this test shows no CPU time.
+
+    world.evaluations.memory_bytes = lambda: -4 * 1024 * 1024
+    while not table.slots:
+        world.evaluations._take_turn(filling)
+    world.evaluations.memory_bytes = lambda: 0
+
+    assert first_bytes == filling.memory_bytes()
+
+
 @pytest.mark.usefixtures("small_cache")
 def test_query_that_may_write_leaves_the_cache_alone():
     leader = leader_with(DOCUMENTS)
 
     assert sum(range(DOCUMENTS)) == leader.data(f"T.create({{a: {SUM}}}).a")
     assert not leader.state.columns.tables
+
+
+@pytest.mark.usefixtures("small_cache")
+@pytest.mark.parametrize(("attempt", "is_cached"), [(1, True), (2, False)])
+def test_computed_subscript_is_a_read_unless_an_earlier_attempt_may_have_written(
+    attempt, is_cached
+):
+    leader = leader_with(DOCUMENTS)
+    text = "let name = 'a'\nT.all().sum(d => d[name])"
+
+    assert sum(range(DOCUMENTS)) == leader.data(text, attempt=attempt)
+    assert is_cached == bool(leader.state.columns.tables)
+
+
+@pytest.mark.parametrize("start", ["", "'a'.matches('(a*)*')\n"], ids=["loop", "worker"])
+def test_computed_subscript_that_selects_a_write_is_applied_once(start):
+    leader = leader_with(DOCUMENTS)
+    text = start + "let d = T(3)!\nd['up' + 'date']({a: d.a + 1}).a"
+
+    assert [4, 5] == [value(served(leader, query(text))) for _ in range(2)]
+    assert 5 == leader.data("T(3)!.a")
 
 
 # ---------------------------------------------------------------- changes without a write
