@@ -424,8 +424,8 @@ def ensure_labels(view: View) -> Outcome:
         is_retiring = not pod.ready and pod.member_id not in current
         if pod.role != role and not (pod.deleting or is_retiring):
             actions.append(_annotate(pod, labels={ROLE: role}, why=role))
-    pod = view.observed.pod(leader.member_id) if leader is not None else None
-    is_routed = pod is not None and pod.role == "leader"
+    leading = view.observed.pod(leader.member_id) if leader is not None else None
+    is_routed = leading is not None and leading.role == "leader"
     return Outcome(tuple(actions), can_wait=is_routed and view.pauses_writes)
 
 

@@ -186,8 +186,9 @@ def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
         job = _job_of(view, request)
         if not (is_early_job_valid and job is not None and job.state == "Complete"):
             changes = {} if is_early_job_valid else _new_volume(view, request, lowest)
-            message = "restoring the backup to a new volume"
-            return report(view, request, phase=RestorePhase.RESTORING, message=message, **changes)
+            changes["phase"] = RestorePhase.RESTORING
+            changes["message"] = "restoring the backup to a new volume"
+            return report(view, request, **changes)
     return _start_job(view, request) or _await_job(view, request)
 
 
