@@ -5,6 +5,7 @@ import contextlib
 import json
 import re
 import textwrap
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import API_PATH, Database
 from fauna_client import QueryError, Unauthorized
+from fauna_operator.model.api.units import iso
 from fauna_operator.model.conditions import ready_condition
 from fauna_operator.model.tenant_ownership import parent_name
 from kind_test_helpers.faults import Faults
@@ -36,6 +38,7 @@ EXAMPLE_TIME = "2026-11-22T10:00:00Z"
 WRITES = 30
 CUSTOMER = "collection Customer { name: String }\n"
 ORDER = "collection Order { index byCustomer { terms [.customer] } }\n"
+PRODUCT = "collection Product { name: String; %s }\n"
 FILL = """
 let ann = Customer.create({ id: 1, name: "Ann" })
 Credential.create({ document: ann, password: "secret" })
@@ -235,6 +238,75 @@ def refresh_a_staging_copy_twice(site: Site) -> None:
         assert "unauthorized" == query(orders, old_key, "1")
     names = query(orders, orders.secret(), "Database.all().map(.name).order().toArray()")
     assert [parent_name(site.web), "shop", "shop_staging"] == names
+
+
+@pytest.mark.extended
+def test_migration_is_undone_and_two_restores_follow_the_clock(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with started(kubernetes, namespace, tmp_path, replicas=3) as site:
+        confirm_a_bad_migration(site)
+        undo_the_migration(site)
+        restore_twice_by_the_clock(site)
+
+
+def confirm_a_bad_migration(site: Site) -> None:
+    namespace = site.orders.namespace
+    schema = {"configMapRef": {"name": "schema"}}
+    site.apply(namespace, "ConfigMap", "schema", data={"main.fsl": PRODUCT % "note: String?"})
+    site.declare(namespace, "shop", schema=schema)
+    tea = '{ id: n, name: "Tea", note: "No. #{n}" }'
+    in_shop(site, f"Set.sequence(1, 501).forEach(n => Product.create({tea}))")
+    dropped = PRODUCT % "migrations { drop .note }"
+    site.apply(namespace, "ConfigMap", "schema", data={"main.fsl": dropped})
+    site.await_reason(namespace, "shop", "DataLossNotConfirmed")
+    code = site.status(namespace, "shop")["consent"]["code"]
+    site.declare(namespace, "shop", schema=schema, confirm=code)
+    in_shop(site, 'Set.sequence(501, 551).forEach(n => Product.create({ id: n, name: "Coffee" }))')
+    in_shop(site, 'Product.byId(1)!.update({ name: "Green tea" }); Product.byId(2)!.delete(); null')
+    site.await_archive()
+
+
+def undo_the_migration(site: Site) -> None:
+    namespace = site.orders.namespace
+    find, copy, fill = steps(RESTORE_PAGE, "Undo a migration")
+    section = manual.read_page("how-to/restore.md#undo-a-migration")
+    [clean_up] = re.findall(r"Delete the copy: `(.*)`", section)
+
+    site.run(find + copy)
+    site.apply(namespace, "ConfigMap", "schema", data={"main.fsl": PRODUCT % "note: String?"})
+    has_field = lambda: in_shop(site, "Product.definition.fields?.note != null")  # noqa: E731
+    wait_for("the field", has_field, seconds_max=TIMEOUT_S)
+    output = site.run(fill + clean_up)
+
+    assert "Filled 499 of 500 documents" in output
+    assert ["Green tea", "No. 1"] == in_shop(site, "let p = Product.byId(1)!; [p.name, p.note]")
+    assert 549 == in_shop(site, "Product.all().count()")
+    assert 499 == in_shop(site, 'Product.where(p => p.note == "No. #{p.id}").count()')
+
+
+def restore_twice_by_the_clock(site: Site) -> None:
+    [command] = steps(RESTORE_PAGE, "Restore to a point in time")
+    command = command.replace("--to orders-copy", "--in-place orders --accept-data-loss")
+    kept = []
+    for name in ("first", "second"):
+        kept.append(in_shop(site, f'Product.create({{ name: "{name}" }}).name'))
+        time.sleep(2)  # The target has whole seconds, and the result is accurate to one.
+        target = iso(time.time())
+        time.sleep(2)
+        in_shop(site, 'Product.create({ name: "mistake" }).name')
+        site.await_archive()
+
+        site.run(command.replace(EXAMPLE_TIME, target))
+
+        site.orders.await_ready()
+        site.backups.await_condition("Recoverable", "Archiving")
+        assert kept == in_shop(site, "Product.where(.id > ID(550)).map(.name).toArray()")
+
+
+def in_shop(site: Site, fql: str) -> Any:
+    with connect(site.orders, site.key(site.orders.namespace, "shop")) as client:
+        return client.query(fql)
 
 
 def test_move_loses_no_write_while_the_leaders_and_the_operator_are_killed(
