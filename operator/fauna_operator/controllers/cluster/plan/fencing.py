@@ -95,6 +95,12 @@ def min_timestamp(view: View, *others: Watermark) -> int:
     )
 
 
+def latest_time(view: View) -> float:
+    """Return the Unix time that bounds the members' writes. Their time may be ahead of ours."""
+    ceilings_s = (each.ts_ceiling / MICROS_PER_S for each in view.observed.watermarks.values())
+    return max((view.now, *ceilings_s))
+
+
 def wait_for(
     view: View, request: RestoreRequest, why: str, cause: AnyReason | None = None
 ) -> Outcome:

@@ -23,6 +23,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
     fail_restore,
     fence,
     is_running,
+    latest_time,
     min_timestamp,
     quarantine,
     report,
@@ -291,7 +292,7 @@ def _await_job(view: View, request: RestoreRequest) -> Outcome:
         restored_time=iso(result.txn_ts / 1e6) if result.txn_ts else "",
         state_hash=result.state_hash,
         warnings=updated_warnings(status.warnings, result.warnings),
-        possible_data_loss=request.possible_loss(result.txn_ts, view.now),
+        possible_data_loss=request.possible_loss(result.txn_ts, latest_time(view)),
     )
     return Outcome((*reported.actions, *_commit(view, request)))
 

@@ -18,6 +18,7 @@ import msgspec
 from fauna_operator.controllers.cluster.plan.fencing import (
     fail_restore,
     fence,
+    latest_time,
     min_timestamp,
     report,
     stop_pod,
@@ -107,7 +108,7 @@ def _fence_others(view: View, request: RestoreRequest, response: MemberResponse)
 
 def _record_selection(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
     """Record the survivor and the expected data loss in the status before stopping any member."""
-    loss = DataLoss.between(response.txn_ts, view.now)
+    loss = DataLoss.between(response.txn_ts, latest_time(view))
     warnings = _newer_logs(view, response)
     fields: RestoreChanges = {
         "phase": RestorePhase.FENCING,

@@ -617,6 +617,20 @@ def test_members_of_a_restore_do_not_get_their_own_grace_period() -> None:
     assert [3, 3] == [each.grace_s for each in actions]  # type: ignore[union-attr]
 
 
+def test_reported_loss_extends_to_a_cluster_time_that_is_ahead() -> None:
+    given = view(
+        restore=RESTORING,
+        identity=ID_RESERVED,
+        pvcs=(pvc(1), pvc(4, restore="r1")),
+        jobs=(COMPLETED_JOB,),
+        watermarks={1: Watermark(9, int((NOW + 70) * 1e6), NOW)},
+    )
+
+    status = recover(given).actions[0].status  # type: ignore[union-attr]
+
+    assert DataLoss.between(0, NOW + 70).until == status.possible_data_loss.until
+
+
 def test_in_place_restore_records_restored_member_as_origin() -> None:
     given = view(
         restore=RESTORING,
