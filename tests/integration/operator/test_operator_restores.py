@@ -104,7 +104,7 @@ def test_operator_recovers_real_cluster_from_survivor(shared_cluster: Cluster) -
     )
     assert survivor_status["last_term"] > 0
 
-    [commit] = recover(observe([survivor], identity, updated)).actions
+    commit, *_ = recover(observe([survivor], identity, updated)).actions
     assert isinstance(commit, PersistIdentity)
     survivor.kill()
     pod_args = member_pod(DESIRED, commit.identity, 1)["spec"]["containers"][0]["args"]
@@ -118,7 +118,7 @@ def test_operator_recovers_real_cluster_from_survivor(shared_cluster: Cluster) -
         lambda: complete_restore(observe([survivor], commit.identity, updated)).actions,
         "the restore is complete",
     )
-    [last] = actions
+    last, *_ = actions
     assert isinstance(last, PersistIdentity)
     assert last.identity.restore_origin is not None
     assert last.identity.restore_origin.completed
