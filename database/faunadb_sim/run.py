@@ -31,6 +31,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import msgspec
 
@@ -40,6 +41,7 @@ from faunadb.node.call import Call
 from faunadb.node.cluster.steady_time import STEP_MAX_US
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Outcome
+from faunadb.node.state import write_offload
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
 from faunadb_sim import disaster_recovery, history
@@ -60,7 +62,7 @@ from faunadb_sim.faults import FaultInjector, SlowHardware
 from faunadb_sim.fencing.role_changes import RoleChanges, with_rare_faults
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
-from faunadb_sim.invariants import InvariantChecker, check_snapshots, check_times
+from faunadb_sim.invariants import InvariantChecker, check_generated, check_snapshots, check_times
 from faunadb_sim.linearizable import check
 from faunadb_sim.loads import COUNT, LOAD_SETUP, Loads, sweeps_without_pause
 from faunadb_sim.network import Network
@@ -173,7 +175,8 @@ class Simulation:
         violation = ""
         report, FAILURES.report = FAILURES.report, _raise_unless_injected
         try:
-            with small_column_cache(self.scheduler.seed):
+            pause = patch.object(write_offload, "PAUSE_S", self.options.offload_pause_s)
+            with small_column_cache(self.scheduler.seed), pause:
                 self._run_phases()
         except Exception as error:  # a crash in the product must also be reported with its seed
             frame = traceback.extract_tb(error.__traceback__)[-1]
@@ -451,6 +454,7 @@ class Simulation:
         check_same_states(list(self.hosts.values()))
         succeeded = [o for o in self.operations if o.outcome is history.Outcome.OK]
         check_times([(o.start // 1000, o.end // 1000, o.ts) for o in succeeded])
+        check_generated(succeeded)
         loss = self._loss
         for operations in loss.histories(self.operations) if loss else [self.operations]:
             violation = check(operations)
