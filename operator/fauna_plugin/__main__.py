@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from fauna_operator.errors import OperatorError
 from fauna_plugin.arguments import names_of
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.forwarded import bulk, export, import_, query, schema, workload
@@ -19,6 +20,7 @@ from fauna_plugin.commands.troubleshooting import logs, report
 from fauna_plugin.kubectl import Kubectl, Refused
 from faunadb.cli.completion import completion_examples, kubectl_completions, shell_argument
 from faunadb.cli.groups import HELP_SETTINGS, Group, examples, walk
+from faunadb.cli.output import echo, escape
 
 
 def _kubectl_option(*declarations: str, **settings: Any) -> click.Option:
@@ -83,7 +85,7 @@ def completion(kubectl: Kubectl, shell: str) -> None:
     This is the script of kubectl itself, so you do not need it if kubectl is completed already.
     kubectl 1.26 or later asks kubectl_complete-fauna, which is installed beside this plugin.
     """
-    click.echo(kubectl.text("completion", shell), nl=False)
+    echo(kubectl.text("completion", shell), nl=False)
 
 
 commands.add_section("Getting started", status, shell, console)
@@ -104,13 +106,13 @@ def main() -> None:
     """Run a command, printing expected errors as a message instead of a traceback."""
     try:
         commands(prog_name="kubectl fauna")
-    except Refused as refused:
-        sys.exit(str(refused))
+    except (Refused, OperatorError) as refused:
+        sys.exit(escape(str(refused)))
 
 
 def complete() -> None:
     """Print the completions of the last argument. kubectl runs this as `kubectl_complete-fauna`."""
-    click.echo("\n".join(kubectl_completions(commands, sys.argv[1:])))
+    echo("\n".join(kubectl_completions(commands, sys.argv[1:])))
 
 
 if __name__ == "__main__":

@@ -26,6 +26,7 @@ from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.nodes import HOSTNAME_LABEL
 from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import OperatorPolicy
+from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.node_cache import NodeCache
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.copies import deep_copy
@@ -177,7 +178,9 @@ class ZonedEnvironment(ClusterEnvironment):
             self.objects[PVC, f"data-{NAME}-{member_id}"],
         )
 
-    def operator(self, policy: OperatorPolicy = POLICY) -> ClusterReconciler:
+    def operator(
+        self, policy: OperatorPolicy = POLICY, metrics: Metrics | None = None
+    ) -> ClusterReconciler:
         """Return a new operator process."""
 
         def clock() -> float:
@@ -187,6 +190,7 @@ class ZonedEnvironment(ClusterEnvironment):
             self,
             self,
             (NAMESPACE, NAME),
+            metrics,
             clock=clock,
             wall_clock=lambda: self.started_at + self.seconds,
             nodes=NodeCache(self, clock),
@@ -231,13 +235,18 @@ class ZonedEnvironment(ClusterEnvironment):
         return deep_copy(stored)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         before = self.alive()
         stranded = [p for p in self.stranded_pods() if p is self.objects.get((kind, name))]
-        await super().delete(kind, namespace, name, preconditions, force=force)
+        await super().delete(kind, namespace, name, preconditions, grace_s)
         self.restarts += before - self.alive()
-        for pod in () if force else stranded:
+        for pod in () if grace_s == 0 else stranded:
             self.objects[kind, name] = self._terminate(pod)
 
     def _terminate(self, pod: Manifest) -> Manifest:

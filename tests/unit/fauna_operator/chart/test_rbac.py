@@ -4,7 +4,6 @@ tests/e2e/test_rbac.py checks the converse, that no permission is unused, with a
 """
 
 import asyncio
-from collections.abc import Mapping
 from typing import Any
 
 import pytest
@@ -54,11 +53,9 @@ class RecordingEnvironment(ClusterEnvironment):
         self.permissions.add(permission(resource["kind"], "update", "/status"))
         return await super().replace_status(resource)
 
-    async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Mapping[str, Any], **more: Any
-    ) -> None:
+    async def delete(self, kind: str, namespace: str, name: str, *more: Any) -> None:
         self.permissions.add(permission(kind, "delete"))
-        await super().delete(kind, namespace, name, dict(preconditions), **more)
+        await super().delete(kind, namespace, name, *more)
 
 
 @pytest.fixture(scope="module")

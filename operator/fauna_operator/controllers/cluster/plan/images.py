@@ -25,6 +25,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from fauna_operator.controllers.cluster.plan.independence import CAUSE_BYTES_MAX
+from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked, Create, Delete, Desired, Observed, Pod, Spec, names
 from fauna_operator.model.actions import action_key, template_of
 from fauna_operator.model.api.cluster.members import Image
@@ -146,7 +147,10 @@ class Images:
 
     @cached_property
     def _stored(self) -> ImageRecord:
-        return ImageRecord.from_status(self.observed.status)
+        try:
+            return ImageRecord.from_status(self.observed.status)
+        except Refused:  # Like a lost record, it is rebuilt from the members and their template.
+            return ImageRecord()
 
     @cached_property
     def _knowledge(self) -> ImageRecord:
@@ -304,7 +308,7 @@ class Images:
 def stop_checks(pods: Iterable[ImageCheck]) -> list[Delete]:
     """Return the deletions of the pods of checks. They hold no data, so none waits for a node."""
     why, pods = "its check is over", (pod for pod in pods if not pod.is_finalizing)
-    return [Delete("Pod", p.name, p.uid, p.resource_version, why, force=True) for p in pods]
+    return [Delete("Pod", p.name, p.uid, p.resource_version, why, grace_s=0) for p in pods]
 
 
 def _blocked(subject: str, why: str) -> Verdict:

@@ -47,11 +47,16 @@ class Environment(RestoreEnvironment):
     deletion_errors: dict[str, OperatorError] = field(default_factory=dict)  # by the object's name
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+        self,
+        kind: str,
+        namespace: str,
+        name: str,
+        preconditions: Manifest,
+        grace_s: int | None = None,
     ) -> None:
         if name in self.deletion_errors:
             raise self.deletion_errors[name]
-        await super().delete(kind, namespace, name, preconditions, force=force)
+        await super().delete(kind, namespace, name, preconditions, grace_s)
 
     async def create(self, manifest: Manifest) -> Manifest:
         if manifest["kind"] == "Event" and manifest["type"] == "Warning":
@@ -456,8 +461,9 @@ def test_old_volume_that_appears_during_a_restore_is_quarantined() -> None:
 @pytest.mark.slow
 def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
     run = restore(3)
-    run.until(lambda: find_condition(run.status, "Available", "False"))
+    run.until(lambda: run.env.restores() == {"back": "Fencing"})
     run.env.runs_jobs = False
+    run.until(lambda: find_condition(run.status, "Available", "False"))
 
     run.wait(2 * START_S_MAX)
 
@@ -467,8 +473,9 @@ def test_restore_whose_job_works_for_a_long_time_reports_no_fault() -> None:
 @pytest.mark.slow
 def test_restore_whose_job_cannot_start_is_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
     run = restore(3)
-    run.until(lambda: find_condition(run.status, "Available", "False"))
+    run.until(lambda: run.env.restores() == {"back": "Fencing"})
     run.env.runs_jobs = False
+    run.until(lambda: find_condition(run.status, "Available", "False"))
     problem = Problem("back-restore", Reason.UNSCHEDULABLE)
     read_job = observe.read_job
 
