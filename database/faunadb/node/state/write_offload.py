@@ -135,7 +135,7 @@ class WriteOffload:
         self.totals["accepted" if debt < 0 else "ignored"] += 1
         shape.offload_debt = max(shape.offload_debt + debt, -CREDIT_MAX)
         if shape.offload_debt >= DEBT_MAX:
-            shape.offload_debt = 0
+            shape.offload_debt = DEBT_MAX - 1  # One more failure begins the next pause.
             shape.offload_from_s = self._now_s() + PAUSE_S
 
 

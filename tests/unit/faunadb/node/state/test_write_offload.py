@@ -307,7 +307,7 @@ def test_contended_shape_pauses_and_is_tried_again(shop: Shop) -> None:
     accepted = shop.totals()["accepted"]
     shop.follower.data("Item.create({}).id", caller=shop.user)
     assert accepted + 1 == shop.totals()["accepted"]
-    assert 4 <= run(2) <= 8
+    assert 4 == run(2)
 
 
 def test_lone_client_is_forwarded(shop: Shop) -> None:
