@@ -200,7 +200,7 @@ def test_time_lies_between_the_request_and_the_commit(shop: Shop, staleness_ms: 
 
 def test_members_generate_different_ids_at_the_same_time(shop: Shop) -> None:
     shop.cluster.tick()
-    ids = [host.data("Item.create({})\nnewId()", caller=shop.user) for host in shop.cluster.hosts]
+    ids = [host.data(f"{TAKE}\nnewId()", caller=shop.user) for host in shop.cluster.hosts]
 
     assert 3 == len(set(ids))
     assert [ACCEPTED, ACCEPTED] == [shop.totals(host) for host in shop.followers]
