@@ -41,12 +41,15 @@ The argument is optional or variadic, so the variant is another correct query:
   - 'missing argument: re(.team == team).order(«»).pageSize(s'
   how-to/queries.md:
   - 'missing argument: ).toTime("Europe/Berlin"«») (schema)'
+  - 'missing argument: .order(«»)'
   - 'missing argument: Book.all().order(«»).pageSize(3'
   - 'missing argument: Book.all().order(«»).take(2).ma'
   - 'missing argument: Book.byYear(«»)'
   - 'missing argument: author == author).order(«»).first()?.t'
   - 'missing argument: itle: "News", views: 1 }«»)'
   - 'missing argument: ks.map(.title).paginate(«»)'
+  - 'missing argument: let job = Job.byDue(«»).first() (schema)'
+  - 'missing argument: ng = Answer.all().order(«»).take(3).to'
   - 'missing argument: ock), latest: books.max(«») }'
   - 'missing argument: y.toTime("Europe/Berlin"«») (schema)'
   reference/fsl.md:
@@ -69,12 +72,19 @@ The fields of the identity and of a JWT are not declared:
   teams:
   - 'name: Query.identity()?.«emailx» (token)'
   reference/fsl.md:
-  - 'extra argument: roups.includes("editors"«, 1»)) } (schema)'
-  - 'missing argument: => jwt.groups.includes(«»)) } (schema)'
-  - 'name: cate (jwt => jwt.groups.«includesx»("editors")) (schema)'
-  - 'name: { predicate (jwt => jwt.«groupsx».includes("e (schema)'
+  - 'extra argument: roups.includes("editors"«, 1»))) (schema)'
+  - 'missing argument: && jwt.groups.includes(«»))) (schema)'
+  - 'name: groups isa Array && jwt.«groupsx».includes("e (schema)'
+  - 'name: isa Array && jwt.groups.«includesx»("editors")) (schema)'
+  - 'name: predicate (jwt => jwt.«groupsx» == "editors (schema)'
+  - 'name: ps == "editors" || (jwt.«groupsx» isa Array & (schema)'
+  - 'too deep: predicate (jwt => «jwt.groups.id» == "editors (schema)'
   - 'too deep: rder.create({ customer: «Query.identity().id», price: pri (schema)'
-  - 'type: => jwt.groups.includes(«7»)) } (schema)'
+  - 'too shallow: predicate (jwt => «jwt» == "editors (schema)'
+  - 'type: && jwt.groups.includes(«7»))) (schema)'
+  - 'type: e (jwt => jwt.groups == «7» || (jwt.gro (schema)'
+  - 'value: && jwt.groups.includes(«"editorsx"»))) (schema)'
+  - 'value: e (jwt => jwt.groups == «"editorsx"» || (jwt.gro (schema)'
 Keys, tokens, credentials and definitions have undeclared members, and an `if` without `else` has the type Any:
   tutorials/first-application.md:
   - 'extra argument: Time.now().add(1, "day")«, 1»).secret! (schema)'
@@ -174,7 +184,9 @@ Any value or name is valid there, so the variant is another correct query:
   - 'type: mail).nonEmpty()) abort(«7») (schema)'
   - 'type: sword.length < 8) abort(«7») (schema)'
   how-to/queries.md:
+  - 'too shallow: ing? = (customer => if («customer» == null) cu (schema)'
   - 'type: end).nonEmpty()) abort(«7») (schema)'
+  - 'type: tempt != attempt) abort(«7») (schema)'
   how-to/reports.md:
   - 'key: ion.update({ indexes: { «byDayx»: { (key)'
   - 'key: l().groupBy(.product, { «minutesx»: Set.sum(.m'
