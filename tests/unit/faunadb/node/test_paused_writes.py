@@ -15,8 +15,9 @@ from support.node.cluster import query
 from support.node.helpers import run_workers, statuses, value
 from support.node.timed_world import INVOICE, LINES, SUM, VISIT, World
 
-# It is routed as a write, because `item[name]` could be a method that writes.
-REPORT = "let name = 'n'\nItem.all().take(50).fold(Shop(1)!.next, (sum, item) => sum + item[name])"
+# It is routed as a write, because it names a method that writes.
+REPORT = """if (false) Line.create({})
+Item.all().take(50).fold(Shop(1)!.next, (sum, item) => sum + item.n)"""
 CLIENTS = 2 * CALLER_PLACES
 
 
@@ -121,7 +122,7 @@ def test_paused_writes_of_many_keys_delay_no_write_of_a_sibling(world: World) ->
 
 
 def test_query_that_has_written_nothing_is_answered_from_its_snapshot(world: World) -> None:
-    before = world.evaluations("name")
+    before = world.evaluations("fold")
     sent = world.send(REPORT, 1)
     with frozen(world, sent) as paused_count:
         assert paused_count == 1
@@ -133,7 +134,7 @@ def test_query_that_has_written_nothing_is_answered_from_its_snapshot(world: Wor
 
     assert 50 == value(report)
     assert report.txn_ts < written.txn_ts
-    assert 1 == world.evaluations("name") - before
+    assert 1 == world.evaluations("fold") - before
 
 
 def visit_until_done(world: World, sent: list[list[Outcome]]) -> list[float]:
